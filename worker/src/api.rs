@@ -102,8 +102,7 @@ impl Sources {
     }
 
     fn local(&self) -> Result<&Arc<LocalEngine>, Status> {
-        let missing = || Status::unimplemented("not supported on a simulated node");
-        self.local.as_ref().ok_or_else(missing)
+        self.local.as_ref().ok_or_else(simulated)
     }
 
     /// Finds a container of the node itself. Returns `None` if the text may mean a task's
@@ -130,8 +129,7 @@ impl Sources {
     }
 
     fn embedded(&self) -> Result<&Embedded, Status> {
-        let missing = || Status::unimplemented("not supported on a simulated node");
-        self.runtime.embedded().ok_or_else(missing)
+        self.runtime.embedded().ok_or_else(simulated)
     }
 
     /// Returns the configuration of any container, also of one that was never started.
@@ -164,4 +162,14 @@ type Reply<T> = Result<tonic::Response<T>, Status>;
 
 fn internal(error: impl ToString) -> Status {
     Status::internal(error.to_string())
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Status> {
+    tokio::task::spawn_blocking(work).await.map_err(internal)
+}
+
+fn simulated() -> Status {
+    Status::unimplemented("not supported on a simulated node")
 }

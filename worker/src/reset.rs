@@ -3,9 +3,7 @@
 use std::{path::Path, time::Duration};
 
 use futures::future::join_all;
-use weft_overlay::{
-    Reconciler, ReconcilerError, Report, kernel::forwarding, kernel::links::own_devices,
-};
+use weft_overlay::{Reconciler, ReconcilerError, kernel::forwarding, kernel::links::own_devices};
 use weft_worker_runtime::{
     self as runtime, Embedded, EmbeddedConfig, Error, Found, Holders, Runtime as _,
 };
@@ -54,7 +52,9 @@ pub async fn reset(
     Process::new(Program::default(), run_dir).stop().await;
     let devices = own_devices().unwrap_or_default();
     failures.extend(firewall::remove(devices, containers == Containers::Remove).await);
-    failures.extend(refused(&Reconciler::new(run_dir)?.clear().await?));
+    let report = Reconciler::new(run_dir)?.clear().await?;
+    failures.extend(report.failed.iter().map(ToString::to_string));
+    failures.extend(report.unreachable.values().map(ToString::to_string));
     failures
         .extend(forwarding::restore_bridge_filter(run_dir).err().map(|error| error.to_string()));
     Ok(failures)
@@ -75,9 +75,4 @@ async fn end(runtime: &Embedded, found: &Found, containers: Containers) -> Optio
         Containers::Keep => runtime.unload(id).await,
     };
     done.err().map(|error| format!("container {id}: {error}"))
-}
-
-fn refused(report: &Report) -> Vec<String> {
-    let failed = report.failed.iter().map(ToString::to_string);
-    failed.chain(report.unreachable.values().map(ToString::to_string)).collect()
 }

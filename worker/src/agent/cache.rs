@@ -130,9 +130,6 @@ impl Cache {
     }
 
     /// Like [`Self::save`], but does nothing if another revision has been saved meanwhile.
-    ///
-    /// # Errors
-    /// If the disk fails; the previous assignments are then kept.
     pub fn amend(&self, assignments: &Assignments) -> Result<(), CacheError> {
         let revision = lock(&self.revision);
         match revision.is_none_or(|saved| saved == assignments.revision) {

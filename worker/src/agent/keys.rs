@@ -123,9 +123,7 @@ impl KeyStore {
             match self.files.make(*generation) {
                 Ok(key) => {
                     tracing::info!(generation, "created a WireGuard key");
-                    self.change(|end| {
-                        end.keys.insert(*generation, key);
-                    });
+                    self.change(|end| _ = end.keys.insert(*generation, key));
                 }
                 Err(error) => {
                     tracing::error!(generation, error = %with_cause(&error), "failed to create a WireGuard key");
@@ -141,9 +139,7 @@ impl KeyStore {
             match self.files.forget(generation) {
                 Ok(()) => {
                     tracing::info!(generation, "deleted an old WireGuard key");
-                    self.change(|end| {
-                        end.keys.remove(&generation);
-                    });
+                    self.change(|end| _ = end.keys.remove(&generation));
                 }
                 Err(error) => {
                     tracing::error!(generation, error = %with_cause(&error), "failed to delete an old WireGuard key");

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Mutex};
 
 use tokio::sync::watch;
-use weft_model::{TaskId, command::TaskReport};
+use weft_model::{TaskId, TaskState, command::TaskReport};
 
 use crate::mutex::lock;
 
@@ -12,7 +12,7 @@ const TEXT_MAX: usize = 1_000;
 
 /// The newest report of each task. It replaces an earlier one that was not sent; since states only
 /// move forward, nothing is lost.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct ReportQueue {
     queue: Mutex<StatusQueue>,
     changed: watch::Sender<u64>,
@@ -28,12 +28,6 @@ struct StatusQueue {
 struct Entry {
     number: u64,
     report: TaskReport,
-}
-
-impl Default for ReportQueue {
-    fn default() -> Self {
-        Self { queue: Mutex::default(), changed: watch::Sender::new(0) }
-    }
 }
 
 impl ReportQueue {
@@ -69,24 +63,27 @@ impl ReportQueue {
     }
 }
 
+pub(super) fn task_report(task: TaskId, state: TaskState, message: &str) -> TaskReport {
+    TaskReport {
+        task,
+        state,
+        message: message.to_owned(),
+        error: String::new(),
+        exit_code: None,
+        pid: 0,
+        released: false,
+        unhealthy: false,
+        prepared: false,
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use weft_model::TaskState;
 
     use super::*;
 
     fn report(task: u8, state: TaskState) -> TaskReport {
-        TaskReport {
-            task: TaskId::from_bytes([task; 32]),
-            state,
-            message: String::new(),
-            error: String::new(),
-            exit_code: None,
-            pid: 0,
-            released: false,
-            unhealthy: false,
-            prepared: false,
-        }
+        task_report(TaskId::from_bytes([task; 32]), state, "")
     }
 
     #[test]

@@ -142,8 +142,7 @@ impl<D: Dial> Session<D> {
 
     /// Runs one session and returns why it ended.
     async fn at(&mut self, manager: SocketAddr, deadline: Duration) -> Ended {
-        let opening = tokio::time::timeout(deadline, self.dial.dial(manager)).await;
-        let pipe = match opening {
+        let pipe = match tokio::time::timeout(deadline, self.dial.dial(manager)).await {
             Ok(Ok(pipe)) => pipe,
             Ok(Err(why)) => return why,
             Err(_) => return format!("manager {manager} does not respond").into(),

@@ -37,9 +37,7 @@ pub fn sort_found(found: Vec<Found>) -> (Leftovers, Vec<Found>) {
     let mut unknown = Vec::new();
     for found in found {
         match found.id.as_str().parse() {
-            Ok(task) => {
-                leftovers.insert(task, found);
-            }
+            Ok(task) => _ = leftovers.insert(task, found),
             Err(_) => unknown.push(found),
         }
     }
@@ -103,13 +101,9 @@ struct TaskDrivers {
 impl TaskDrivers {
     fn want(&mut self, context: &Arc<Context>, id: TaskId, task: &Task, leftovers: &mut Leftovers) {
         if let Some(driver) = self.wanted.get(&id) {
-            driver.send_if_modified(|wanted| {
-                let same = wanted.as_deref() == Some(task);
-                if !same {
-                    *wanted = Some(Arc::new(task.clone()));
-                }
-                !same
-            });
+            if driver.borrow().as_deref() != Some(task) {
+                driver.send_replace(Some(Arc::new(task.clone())));
+            }
             return;
         }
         self.spawn(context, id, Some(Arc::new(task.clone())), leftovers.remove(&id));

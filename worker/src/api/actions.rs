@@ -1,10 +1,6 @@
 //! Actions on containers that operators and managers share: stop, kill, remove, exec.
 
-use std::{
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::Duration,
-};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use tokio::{
     sync::{Mutex, Semaphore, oneshot},
@@ -16,7 +12,7 @@ use weft_proto::{
     convert::status::hinted,
     v1::{self, ExecRequest, exec_request::Start},
 };
-use weft_worker_runtime::{ContainerId, Error, ExecConfig, Found, Phase};
+use weft_worker_runtime::{Error, ExecConfig, Found, Phase};
 
 use super::exec::{self, Answers, signal};
 use super::{Sources, describe, own, refusal};
@@ -32,7 +28,7 @@ const TASK_END: Duration = Duration::from_secs(10);
 pub(super) struct Actions {
     sources: Sources,
     /// Directory of the runtime, with symlinks resolved.
-    state_dir: PathBuf,
+    pub state_dir: PathBuf,
     sessions: Arc<Semaphore>,
     /// Work that continues without its caller: pending stops and detached commands.
     background: Mutex<JoinSet<()>>,
@@ -49,10 +45,6 @@ impl Actions {
             sessions: Arc::new(Semaphore::new(EXEC_SESSIONS_MAX)),
             background: Mutex::default(),
         }
-    }
-
-    pub fn state_dir(&self) -> &Path {
-        &self.state_dir
     }
 
     /// Runs `work` to its end, whether or not its caller waits.
@@ -82,16 +74,13 @@ impl Actions {
             return Ok(());
         }
         let own = found.config.as_ref().map_or(STOP_GRACE, |config| config.spec.stop_grace);
-        self.stop_now(&found.id, grace.unwrap_or(own)).await
-    }
-
-    async fn stop_now(&self, id: &ContainerId, grace: Duration) -> Result<(), Status> {
+        let grace = grace.unwrap_or(own);
         let (told, stopped) = oneshot::channel();
-        let (runtime, own) = (Arc::clone(&self.sources.runtime), id.clone());
+        let (runtime, id) = (Arc::clone(&self.sources.runtime), found.id.clone());
         // SIGKILL must follow even if the caller disconnects.
         self.in_background(async move {
             // Fails if the caller has disconnected.
-            let _ = told.send(runtime.stop(&own, grace).await);
+            let _ = told.send(runtime.stop(&id, grace).await);
         })
         .await;
         match stopped.await {
@@ -102,12 +91,11 @@ impl Actions {
     }
 
     pub async fn kill(&self, found: &Found, signal: i32) -> Result<(), Status> {
-        match self.sources.runtime.kill(&found.id, signal).await {
-            Ok(()) => Ok(()),
+        self.sources.runtime.kill(&found.id, signal).await.map_err(|error| match error {
             // A container without a shim has ended.
-            Err(Error::ShimGone { id }) => Err(refusal::status(Error::NotRunning { id })),
-            Err(error) => Err(refusal::status(error)),
-        }
+            Error::ShimGone { id } => refusal::status(Error::NotRunning { id }),
+            error => refusal::status(error),
+        })
     }
 
     /// Removes the container of a task. If it has not ended, the task fails and is replaced.

@@ -19,7 +19,7 @@ use weft_worker_runtime::{ContainerId, Found};
 use super::actions::{self, Actions};
 use super::exec::{self, Answers};
 use super::logs::{self, Records};
-use super::{Reply, RetryCache, Sources, internal, refusal};
+use super::{Reply, RetryCache, Sources, blocking, refusal, simulated};
 use crate::diagnostics::doctor::{Facts, Finding, Severity, examine, ports};
 use crate::{network::desired::AssignmentIndex, worker::Worker};
 
@@ -171,15 +171,12 @@ impl AgentService for AgentApi {
             request.address = assignments.path_to(asker).to_string();
         }
         let zones = self.sources.firewalls.as_ref().map(|it| it.status().zones).unwrap_or_default();
-        let answer = move || ports::answer(own, mtu, zones, &request);
-        let answer = tokio::task::spawn_blocking(answer).await;
-        let own_ports = answer.map_err(internal)??;
+        let own_ports = blocking(move || ports::answer(own, mtu, zones, &request)).await??;
         Ok(Response::new(ProbeResponse { own_ports }))
     }
 
     async fn doctor(&self, _request: Request<DoctorRequest>) -> Reply<DoctorResponse> {
-        let missing = || Status::unimplemented("not supported on a simulated node");
-        let facts = (self.gather.as_ref().ok_or_else(missing)?)().await?;
+        let facts = (self.gather.as_ref().ok_or_else(simulated)?)().await?;
         let findings = examine(&facts).iter().map(doctor_finding).collect();
         Ok(Response::new(DoctorResponse { findings }))
     }

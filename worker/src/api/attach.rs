@@ -169,10 +169,8 @@ async fn feed(
                 }
             }
             Some(Request::Signal(number)) => match super::exec::signal(number) {
-                Ok(signal) => {
-                    // Fails if the container has ended.
-                    let _ = local.kill(id, signal).await;
-                }
+                // Fails if the container has ended.
+                Ok(signal) => _ = local.kill(id, signal).await,
                 Err(status) => return status,
             },
             Some(Request::Start(_)) | None => {

@@ -13,7 +13,7 @@ use weft_proto::{
         StopContainerRequest, StopContainerResponse, container_service_server::ContainerService,
     },
 };
-use weft_worker_runtime::Found;
+use weft_worker_runtime::{Found, events};
 
 use super::actions::{self, Actions, has_ended};
 use super::exec::{self, Answers};
@@ -41,56 +41,6 @@ impl ContainerApi {
     pub fn over(sources: Sources) -> Self {
         let (actions, retries) = (Actions::new(sources.clone()), RetryCache::default());
         Self { actions, retries, sources }
-    }
-
-    async fn stop_one(
-        &self,
-        request: StopContainerRequest,
-    ) -> Result<StopContainerResponse, Status> {
-        let asked =
-            value::span(Field::Grace, request.grace.as_ref()).map_err(|error| invalid(&error))?;
-        if let (Some(local), Some(own)) =
-            (self.sources.local.clone(), self.sources.own(&request.container)?)
-        {
-            let id = own.id;
-            let options = StopOptions { grace: asked, ..StopOptions::default() };
-            run_detached(async move { local.stop(id, options).await }).await?;
-            return Ok(StopContainerResponse { container_id: id.to_string() });
-        }
-        let found = self.sources.find_container(&request.container).await?;
-        self.actions.stop(&found, asked).await?;
-        Ok(StopContainerResponse { container_id: found.id.to_string() })
-    }
-
-    async fn kill_one(
-        &self,
-        request: KillContainerRequest,
-    ) -> Result<KillContainerResponse, Status> {
-        let signal = actions::kill_signal(request.signal)?;
-        if let (Some(local), Some(own)) =
-            (&self.sources.local, self.sources.own(&request.container)?)
-        {
-            local.kill(own.id, signal).await.map_err(own::status)?;
-            return Ok(KillContainerResponse { container_id: own.id.to_string() });
-        }
-        let found = self.sources.find_container(&request.container).await?;
-        self.actions.kill(&found, signal).await?;
-        Ok(KillContainerResponse { container_id: found.id.to_string() })
-    }
-
-    async fn remove_one(
-        &self,
-        request: v1::RemoveContainerRequest,
-    ) -> Result<v1::RemoveContainerResponse, Status> {
-        let v1::RemoveContainerRequest { container, force, request_id } = request;
-        let force = if force { Force::Yes } else { Force::No };
-        let (Some(local), Some(own)) = (&self.sources.local, self.sources.own(&container)?) else {
-            let found = self.sources.find_container(&container).await?;
-            self.actions.remove(&found, force).await?;
-            return Ok(v1::RemoveContainerResponse { container_id: found.id.to_string() });
-        };
-        local.remove(named(&request_id)?, own.id, force).await.map_err(own::status)?;
-        Ok(v1::RemoveContainerResponse { container_id: own.id.to_string() })
     }
 }
 
@@ -131,7 +81,7 @@ impl ContainerService for ContainerApi {
             for container in local.state().containers() {
                 let found = runtime.remove(container.id.to_string().as_str());
                 let shown =
-                    own::container(local, container, found, &indexed, self.actions.state_dir());
+                    own::container(local, container, found, &indexed, &self.actions.state_dir);
                 if all || IS_UP.contains(&shown.status.as_str()) {
                     containers.push(shown);
                 }
@@ -152,7 +102,7 @@ impl ContainerService for ContainerApi {
         if let (Some(local), Some(own)) = (&self.sources.local, self.sources.own(&text)?) {
             let found = self.sources.find_container(&own.id.to_string()).await.ok();
             let shown =
-                own::container(local, &own, found.as_ref(), &indexed, self.actions.state_dir());
+                own::container(local, &own, found.as_ref(), &indexed, &self.actions.state_dir);
             let container = Some(shown_to(&caller, shown));
             return Ok(Response::new(GetContainerResponse { container }));
         }
@@ -170,13 +120,34 @@ impl ContainerService for ContainerApi {
 
     async fn stop(&self, request: Request<StopContainerRequest>) -> Reply<StopContainerResponse> {
         let request = request.into_inner();
-        let stop = self.stop_one(request.clone());
+        let stop = async {
+            let grace = value::span(Field::Grace, request.grace.as_ref())
+                .map_err(|error| invalid(&error))?;
+            if let Some(own) = self.sources.own(&request.container)? {
+                let (local, id) = (Arc::clone(self.sources.local()?), own.id);
+                let options = StopOptions { grace, ..StopOptions::default() };
+                run_detached(async move { local.stop(id, options).await }).await?;
+                return Ok(StopContainerResponse { container_id: id.to_string() });
+            }
+            let found = self.sources.find_container(&request.container).await?;
+            self.actions.stop(&found, grace).await?;
+            Ok(StopContainerResponse { container_id: found.id.to_string() })
+        };
         self.retries.once(&request.request_id, &request, stop).await.map(Response::new)
     }
 
     async fn kill(&self, request: Request<KillContainerRequest>) -> Reply<KillContainerResponse> {
         let request = request.into_inner();
-        let kill = self.kill_one(request.clone());
+        let kill = async {
+            let signal = actions::kill_signal(request.signal)?;
+            if let Some(own) = self.sources.own(&request.container)? {
+                self.sources.local()?.kill(own.id, signal).await.map_err(own::status)?;
+                return Ok(KillContainerResponse { container_id: own.id.to_string() });
+            }
+            let found = self.sources.find_container(&request.container).await?;
+            self.actions.kill(&found, signal).await?;
+            Ok(KillContainerResponse { container_id: found.id.to_string() })
+        };
         self.retries.once(&request.request_id, &request, kill).await.map(Response::new)
     }
 
@@ -234,13 +205,7 @@ impl ContainerService for ContainerApi {
         let (local, own) = self.sources.require_own(&container).await?;
         let restarted = local.restart(named(&request_id)?, own.id, grace).await;
         restarted.map_err(own::not_started)?;
-        weft_worker_runtime::events::container(
-            "restart",
-            own.id,
-            &own.spec.name,
-            &own.spec.container,
-            &[],
-        );
+        events::container("restart", own.id, &own.spec.name, &own.spec.container, &[]);
         Ok(Response::new(v1::RestartContainerResponse { container_id: own.id.to_string() }))
     }
 
@@ -249,7 +214,17 @@ impl ContainerService for ContainerApi {
         request: Request<v1::RemoveContainerRequest>,
     ) -> Reply<v1::RemoveContainerResponse> {
         let request = request.into_inner();
-        let remove = self.remove_one(request.clone());
+        let remove = async {
+            let force = if request.force { Force::Yes } else { Force::No };
+            if let Some(own) = self.sources.own(&request.container)? {
+                let (local, named) = (self.sources.local()?, named(&request.request_id)?);
+                local.remove(named, own.id, force).await.map_err(own::status)?;
+                return Ok(v1::RemoveContainerResponse { container_id: own.id.to_string() });
+            }
+            let found = self.sources.find_container(&request.container).await?;
+            self.actions.remove(&found, force).await?;
+            Ok(v1::RemoveContainerResponse { container_id: found.id.to_string() })
+        };
         self.retries.once(&request.request_id, &request, remove).await.map(Response::new)
     }
 
@@ -295,13 +270,8 @@ impl ContainerService for ContainerApi {
         let pair: [String; 2] = containers
             .try_into()
             .map_err(|_| Status::invalid_argument("containers: exactly two are required"))?;
-        let subnet =
-            match subnet.as_str() {
-                "" => None,
-                text => Some(text.parse().map_err(|_| {
-                    Status::invalid_argument(format!("subnet {text}: must be a CIDR"))
-                })?),
-            };
+        let no_cidr = |_| Status::invalid_argument(format!("subnet {subnet}: must be a CIDR"));
+        let subnet = (!subnet.is_empty()).then(|| subnet.parse()).transpose().map_err(no_cidr)?;
         let (local, request) = (Arc::clone(self.sources.local()?), named(&request_id)?);
         let connecting = Arc::clone(&local);
         let link =

@@ -3,7 +3,8 @@
 
 use std::{net::IpAddr, path::Path};
 
-use weft_model::{AttachmentId, TaskId, assignments::NetworkItem, spec::PublishMode};
+use ipnet::IpNet;
+use weft_model::{AttachmentId, TaskId, spec::PublishMode};
 use weft_overlay::Mac;
 use weft_proto::{
     convert::{self, container::mount, run},
@@ -28,7 +29,7 @@ pub(super) fn container(
         ..v1::Container::default()
     };
     add_status(found, &mut out);
-    add_paths(found, state_dir, &mut out);
+    add_paths(Some(found), state_dir, &mut out);
     match &found.config {
         Some(config) => {
             add_config(config, &mut out);
@@ -92,18 +93,9 @@ fn add_status(found: &Found, out: &mut v1::Container) {
     out.state = run::container_state(word).into();
 }
 
-fn add_paths(found: &Found, state_dir: &Path, out: &mut v1::Container) {
-    add_own_paths(found.id.as_str(), Some(found), state_dir, out);
-}
-
 /// Adds the paths of the container's files, as in the runtime's `layout.rs`.
-pub(super) fn add_own_paths(
-    id: &str,
-    found: Option<&Found>,
-    state_dir: &Path,
-    out: &mut v1::Container,
-) {
-    let own = state_dir.join("containers").join(id);
+pub(super) fn add_paths(found: Option<&Found>, state_dir: &Path, out: &mut v1::Container) {
+    let own = state_dir.join("containers").join(&out.id);
     let path = |name: &str| own.join(name).to_string_lossy().into_owned();
     let driver = found.and_then(|found| found.config.as_ref()?.spec.log.driver);
     let is_json = driver == Some(weft_model::spec::LogDriver::JsonFile);
@@ -178,7 +170,7 @@ pub(super) fn network(
             .iter()
             .map(ToString::to_string)
             .collect(),
-        gateways: gateways(&endpoint.addresses, network),
+        gateways: gateways(&endpoint.addresses, &network.subnets, network.internal),
         mac_address: Mac(endpoint.mac).to_string(),
         aliases: endpoint.names.iter().chain(aliases).cloned().collect(),
         interface: format!("eth{index}"),
@@ -187,13 +179,12 @@ pub(super) fn network(
 }
 
 /// Returns the gateways of the container's subnets. An internal network has none.
-fn gateways(addresses: &[IpAddr], network: &NetworkItem) -> Vec<String> {
-    if network.internal {
-        return Vec::new();
-    }
-    addresses
-        .iter()
-        .filter_map(|address| network.subnets.iter().find(|(cidr, _)| cidr.contains(address)))
-        .map(|(_, gateway)| gateway.to_string())
-        .collect()
+pub(super) fn gateways(
+    addresses: &[IpAddr],
+    subnets: &[(IpNet, IpAddr)],
+    internal: bool,
+) -> Vec<String> {
+    let subnet =
+        |address: &IpAddr| subnets.iter().find(|(cidr, _)| !internal && cidr.contains(address));
+    addresses.iter().filter_map(subnet).map(|(_, gateway)| gateway.to_string()).collect()
 }

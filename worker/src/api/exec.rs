@@ -146,7 +146,7 @@ pub(super) fn detached(
     mut session: ExecSession,
     permit: OwnedSemaphorePermit,
 ) -> Result<impl Future<Output = ()> + Send + use<>, Status> {
-    let (sources, sink) = SessionIo::of(&mut session)?.split();
+    let (sources, sink) = take_io(&mut session)?;
     drop(sink);
     Ok(async move {
         let _permit = permit;
@@ -167,9 +167,8 @@ pub(super) fn attached(
     start: &Start,
     permit: OwnedSemaphorePermit,
 ) -> Result<Answers, Status> {
-    let io = SessionIo::of(&mut session)?;
-    let pty = io.pty();
-    let (sources, sink) = io.split();
+    let (sources, sink) = take_io(&mut session)?;
+    let pty = if let Sink::Terminal(pty) = &sink { Some(pty.clone()) } else { None };
     let (answers, receiver) = mpsc::channel(ANSWER_QUEUE);
     let (signals, wanted) = mpsc::channel(SIGNAL_QUEUE);
     let sink = if start.stdin { sink } else { Sink::None };
@@ -228,44 +227,6 @@ async fn drive(
     let _ = answers.send(last).await;
 }
 
-struct SessionIo(ExecIo);
-
-impl SessionIo {
-    /// Takes them out of the session, which stays usable to wait for the end.
-    fn of(session: &mut ExecSession) -> Result<Self, Status> {
-        let none = || -> std::io::Result<ExecIo> {
-            let (stdin, stdout) = pipe::pipe()?;
-            let (_, stderr) = pipe::pipe()?;
-            Ok(ExecIo::Pipes { stdin, stdout, stderr })
-        };
-        let none =
-            none().map_err(|error| Status::internal(format!("cannot create a pipe: {error}")))?;
-        Ok(Self(std::mem::replace(&mut session.io, none)))
-    }
-
-    fn pty(&self) -> Option<weft_worker_runtime::Pty> {
-        match &self.0 {
-            ExecIo::Terminal(pty) => Some(pty.clone()),
-            ExecIo::Pipes { .. } => None,
-        }
-    }
-
-    fn split(self) -> (Vec<(Source, output::Kind)>, Sink) {
-        match self.0 {
-            ExecIo::Terminal(pty) => {
-                (vec![(Source::Terminal(pty.clone()), output::Kind::Stdout)], Sink::Terminal(pty))
-            }
-            ExecIo::Pipes { stdin, stdout, stderr } => {
-                let sources = vec![
-                    (Source::Pipe(stdout), output::Kind::Stdout),
-                    (Source::Pipe(stderr), output::Kind::Stderr),
-                ];
-                (sources, Sink::Pipe(stdin))
-            }
-        }
-    }
-}
-
 /// Highest signal number of Linux (SIGRTMAX).
 const SIGNAL_MAX: u32 = 64;
 
@@ -277,6 +238,25 @@ pub(super) fn signal(number: u32) -> Result<i32, Status> {
             Err(Status::invalid_argument(text))
         }
     }
+}
+
+/// Takes the streams out of the session, which stays usable to wait for the end.
+fn take_io(session: &mut ExecSession) -> Result<(Vec<(Source, output::Kind)>, Sink), Status> {
+    let pipe =
+        || pipe::pipe().map_err(|error| Status::internal(format!("cannot create a pipe: {error}")));
+    let ((stdin, stdout), (_, stderr)) = (pipe()?, pipe()?);
+    Ok(match std::mem::replace(&mut session.io, ExecIo::Pipes { stdin, stdout, stderr }) {
+        ExecIo::Terminal(pty) => {
+            (vec![(Source::Terminal(pty.clone()), Response::Stdout)], Sink::Terminal(pty))
+        }
+        ExecIo::Pipes { stdin, stdout, stderr } => (
+            vec![
+                (Source::Pipe(stdout), Response::Stdout),
+                (Source::Pipe(stderr), Response::Stderr),
+            ],
+            Sink::Pipe(stdin),
+        ),
+    })
 }
 
 #[cfg(test)]

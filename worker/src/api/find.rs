@@ -18,15 +18,9 @@ pub(super) struct Candidate<'a> {
     pub name: &'a str,
     /// `web.1`; empty if it belongs to no service.
     pub task: &'a str,
-    pub life: RunState,
+    /// A task name means the running container if there are several.
+    pub is_running: bool,
     pub created: Option<SystemTime>,
-}
-
-/// Whether a container runs. A task name means the running container if there are several.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum RunState {
-    Running,
-    Stopped,
 }
 
 impl<'a> Candidate<'a> {
@@ -38,12 +32,7 @@ impl<'a> Candidate<'a> {
             id,
             name: config.map_or(id, |config| config.name.as_str()),
             task: task.map_or("", String::as_str),
-            life: match found.status.phase {
-                Phase::Running => RunState::Running,
-                Phase::Created | Phase::Starting | Phase::Exited(_) | Phase::Failed { .. } => {
-                    RunState::Stopped
-                }
-            },
+            is_running: found.status.phase == Phase::Running,
             created: found.status.created,
         }
     }
@@ -89,8 +78,7 @@ pub(super) fn find(text: &str, all: &[Candidate<'_>]) -> Result<usize, FindError
         return only(text, all, &whole);
     }
     let named = places(&|one| one.task == text);
-    let running: Vec<usize> =
-        named.iter().copied().filter(|at| all[*at].life == RunState::Running).collect();
+    let running: Vec<usize> = named.iter().copied().filter(|at| all[*at].is_running).collect();
     if !running.is_empty() {
         return only(text, all, &running);
     }

@@ -122,7 +122,7 @@ impl ImageService for ImageApi {
         let push = self.images().push(&name, credentials.and_then(credentials_of));
         let push = push.map_err(image_status)?;
         let events = stream::unfold((push, name.to_string()), async |(mut push, name)| {
-            let event = match push.next().await? {
+            let event = match push.recv().await? {
                 PushUpdate::Layer(layer) => Ok(PushedEvent::Layer(push_progress(layer))),
                 PushUpdate::Done(result) => result.map_err(image_status).map(|pushed| {
                     announce("push", &name);

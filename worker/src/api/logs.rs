@@ -18,13 +18,11 @@ use super::{Sources, refusal};
 pub(super) type Records = Pin<Box<dyn Stream<Item = Result<v1::LogRecord, Status>> + Send>>;
 
 pub(super) fn query(request: &ContainerLogsRequest) -> Result<LogQuery, Status> {
-    let since = match request.since {
-        Some(stamp) => Some(
-            SystemTime::try_from(stamp)
-                .map_err(|_| Status::invalid_argument(format!("invalid since time {stamp}")))?,
-        ),
-        None => None,
+    let time = |stamp| {
+        SystemTime::try_from(stamp)
+            .map_err(|_| Status::invalid_argument(format!("invalid since time {stamp}")))
     };
+    let since = request.since.map(time).transpose()?;
     // A number above the address space selects all lines.
     let tail = request.tail.map(|lines| usize::try_from(lines).unwrap_or(usize::MAX));
     Ok(LogQuery { follow: request.follow, tail, since })

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use tonic::{Code, Status, metadata::MetadataValue};
 use weft_model::{
-    Container, ContainerId, Network, NetworkId, Rejected, State,
+    Container, ContainerId, NetworkId, Rejected, State,
     command::Named,
     id::RequestId,
     object::{Endpoint, LastRun, Wanted},
@@ -83,8 +83,7 @@ impl Names for Namer<'_> {
 pub(super) fn status(error: CallError) -> Status {
     match error {
         CallError::Propose(ProposeError::Rejected(rejected)) => refused(&rejected),
-        CallError::Propose(error @ ProposeError::Log(_)) => {
-            let ProposeError::Log(cause) = &error else { return Status::internal("") };
+        CallError::Propose(ref error @ ProposeError::Log(ref cause)) => {
             Status::internal(format!("{error}: {cause}"))
         }
         CallError::Propose(ProposeError::Ending) => {
@@ -166,7 +165,7 @@ pub(super) fn container(
         out.apparmor_profile.clone_from(&config.apparmor);
     }
     local.describe_plugins(&mut out.networks);
-    describe::add_own_paths(&out.id.clone(), found, state_dir, &mut out);
+    describe::add_paths(found, state_dir, &mut out);
     add_status(container, &live, found.is_some_and(|found| found.paused), &mut out);
     out
 }
@@ -278,27 +277,17 @@ pub(super) fn network(
     }
     let network = state.network(endpoint.spec.network)?;
     let attachment = state.attachment(endpoint.attachment)?;
+    let subnets: Vec<_> = network.subnets.iter().map(|it| (it.cidr, it.gateway)).collect();
     let names = [container.spec.name.clone(), container.id.short()];
     let addresses = crate::network::desired::own::prefixed(&attachment.addresses, network);
     Some(v1::ContainerNetwork {
         network_id: network.id.to_string(),
         network_name: network.spec.name.clone(),
         addresses: addresses.iter().map(ToString::to_string).collect(),
-        gateways: gateways(network, &attachment.addresses),
+        gateways: describe::gateways(&attachment.addresses, &subnets, network.spec.internal),
         mac_address: Mac(attachment.mac).to_string(),
         aliases: names.into_iter().chain(endpoint.spec.aliases.iter().cloned()).collect(),
         interface: endpoint.ifname.clone(),
         endpoint_id: endpoint.attachment.to_string(),
     })
-}
-
-fn gateways(network: &Network, addresses: &[std::net::IpAddr]) -> Vec<String> {
-    if network.spec.internal {
-        return Vec::new();
-    }
-    let of = |address: &std::net::IpAddr| {
-        let subnet = network.subnets.iter().find(|subnet| subnet.cidr.contains(address))?;
-        Some(subnet.gateway.to_string())
-    };
-    addresses.iter().filter_map(of).collect()
 }

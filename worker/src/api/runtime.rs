@@ -16,7 +16,9 @@ use weft_proto::{
 };
 use weft_worker_runtime::{CopyAction, Copying};
 
-use super::{Reply, RetryCache, Sources, containers::run_detached, internal, refusal::status};
+use super::{
+    Reply, RetryCache, Sources, blocking, containers::run_detached, internal, refusal::status,
+};
 use crate::{plugins::volumes::VolumeDrivers, worker::Worker};
 
 /// Maximum size of a part of an archive: the capacity of a pipe.
@@ -159,10 +161,4 @@ async fn next_part(
         return Ok(Some((v1::CopyFromResponse { data }, copying)));
     }
     copying.finish().await.map(|_| None).map_err(status)
-}
-
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, Status> {
-    tokio::task::spawn_blocking(work).await.map_err(internal)
 }

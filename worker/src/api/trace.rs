@@ -10,8 +10,7 @@ use weft_proto::{
 };
 use weft_worker_runtime::Phase;
 
-use super::Sources;
-use super::{Reply, internal};
+use super::{Reply, Sources, blocking};
 use crate::{diagnostics::trace::Trace, network::desired::AssignmentIndex};
 
 #[tonic::async_trait]
@@ -28,11 +27,10 @@ impl TraceService for Sources {
         let netns = fs::File::open(format!("/proc/{pid}/ns/net"))?;
         let etc = self.state_dir.join("containers").join(found.id.as_str()).join("etc");
         let assignments = self.assigned.borrow().1.clone();
-        let hops = tokio::task::spawn_blocking(move || {
+        let hops = blocking(move || {
             let assigned = AssignmentIndex::new(&assignments);
             Trace { netns, etc, assigned, port, ipv6 }.run(&destination)
         });
-        let hops = hops.await.map_err(internal)?;
-        Ok(Response::new(TraceResponse { hops }))
+        Ok(Response::new(TraceResponse { hops: hops.await? }))
     }
 }

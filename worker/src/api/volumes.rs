@@ -15,7 +15,7 @@ use weft_proto::{
 use weft_worker_runtime::chain;
 use weft_worker_runtime::volumes::{self, Error, Volume};
 
-use super::{Reply, RetryCache, Sources, internal};
+use super::{Reply, RetryCache, Sources, blocking};
 use crate::plugins::volumes::{Details, Error as DriverError, Listed, VolumeDrivers};
 use crate::usage::{Usage, Use};
 use crate::worker::Worker;
@@ -24,13 +24,6 @@ pub struct VolumeApi {
     sources: Sources,
     drivers: VolumeDrivers,
     retries: RetryCache,
-}
-
-/// Whether to count the bytes of each volume.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Sizes {
-    Count,
-    Skip,
 }
 
 impl VolumeApi {
@@ -44,8 +37,7 @@ impl VolumeApi {
         work: impl FnOnce(&volumes::Volumes) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Status> {
         let volumes = volumes::Volumes::new(&self.sources.state_dir);
-        let done = tokio::task::spawn_blocking(move || work(&volumes)).await;
-        done.map_err(internal)?.map_err(status)
+        blocking(move || work(&volumes)).await?.map_err(status)
     }
 
     /// Returns the names of the volumes that are bound to this node.
@@ -156,11 +148,13 @@ impl VolumeService for VolumeApi {
         &self,
         request: Request<v1::ListVolumesRequest>,
     ) -> Reply<v1::ListVolumesResponse> {
-        let sizes = if request.get_ref().sizes { Sizes::Count } else { Sizes::Skip };
+        let sizes = request.get_ref().sizes;
         let recorded = self.blocking(volumes::Volumes::list).await?;
         let Listed { volumes, warnings } = self.drivers.list(recorded).await;
         let measure = move |_: &volumes::Volumes| {
-            Ok(Vec::from_iter(volumes.into_iter().map(|listed| (size(&listed.0, sizes), listed))))
+            Ok(Vec::from_iter(
+                volumes.into_iter().map(|listed| (if sizes { size(&listed.0) } else { 0 }, listed)),
+            ))
         };
         let (all, usage) = (self.blocking(measure).await?, self.sources.usage().await?);
         let bound = self.bound();
@@ -175,7 +169,7 @@ impl VolumeService for VolumeApi {
         let (_, caller, v1::GetVolumeRequest { name }) = request.into_parts();
         let recorded = name.clone();
         let get = move |volumes: &volumes::Volumes| {
-            Ok(volumes.get(&recorded).map(|volume| (size(&volume, Sizes::Count), volume)))
+            Ok(volumes.get(&recorded).map(|volume| (size(&volume), volume)))
         };
         let (size, details, volume) = match self.blocking(get).await? {
             Ok((size, volume)) => (size, self.drivers.details(&volume).await, volume),
@@ -233,8 +227,8 @@ pub(super) async fn ignored_options(sources: &Sources, spec: &v1::RunSpec) -> Ve
     compare.await.unwrap_or_default()
 }
 
-fn size(volume: &Volume, sizes: Sizes) -> u64 {
-    if sizes == Sizes::Count && volume.driver.is_empty() { volume.size() } else { 0 }
+fn size(volume: &Volume) -> u64 {
+    if volume.driver.is_empty() { volume.size() } else { 0 }
 }
 
 fn shown(

@@ -39,9 +39,7 @@ impl AttachmentManager {
                 _ = assigned.changed() => {}
                 _ = tick.tick() => {}
                 Some(ended) = drivers.join_next() => match ended {
-                    Ok(id) => {
-                        driven.remove(&id);
-                    }
+                    Ok(id) => _ = driven.remove(&id),
                     Err(error) => tracing::error!(%error, "attachment driver failed"),
                 },
             }

@@ -70,17 +70,9 @@ impl AttachmentManager {
         context: &Arc<Context>,
         is_local: impl Fn(AttachmentId) -> bool + Send + Sync + 'static,
     ) -> Arc<Self> {
-        let (context, calls) = (Arc::clone(context), Mutex::default());
-        let (opening, errors) = Default::default();
-        Arc::new(Self {
-            store,
-            backend,
-            context,
-            opening,
-            errors,
-            calls,
-            is_local: Box::new(is_local),
-        })
+        let (context, is_local) = (Arc::clone(context), Box::new(is_local));
+        let (opening, errors, calls) = Default::default();
+        Arc::new(Self { store, backend, context, opening, errors, calls, is_local })
     }
 
     /// Whether an attachment belongs to this node.
@@ -128,11 +120,19 @@ impl AttachmentManager {
     pub async fn attach(&self, request: AttachmentRequest) -> Result<Intent, AttachError> {
         let (intent, first) = self.record(&request)?;
         let _call = first.then(|| Call { manager: self, id: intent.id });
-        let up = match first {
-            true => self.establish(&intent, &request).await,
-            false => self.wait_ready(&intent).await,
+        let up = async {
+            if first {
+                let AttachmentRequest { network, aliases, service, addresses, .. } = request;
+                let (id, name) = (intent.id.to_string(), intent.name.clone());
+                let ask = AttachForeignRequest { id, network, name, aliases, service, addresses };
+                self.backend
+                    .ask(&LeaderRequest::Attach(ask))
+                    .await
+                    .map_err(AttachError::Managers)?;
+            }
+            self.wait_ready(&intent).await
         };
-        match up {
+        match up.await {
             Ok(()) => Ok(self.store.get(intent.id).unwrap_or(intent)),
             Err(error) => {
                 if first {
@@ -218,23 +218,6 @@ impl AttachmentManager {
         }
     }
 
-    async fn establish(
-        &self,
-        intent: &Intent,
-        request: &AttachmentRequest,
-    ) -> Result<(), AttachError> {
-        let request = AttachForeignRequest {
-            id: intent.id.to_string(),
-            network: request.network.clone(),
-            name: intent.name.clone(),
-            aliases: request.aliases.clone(),
-            service: request.service.clone(),
-            addresses: request.addresses.clone(),
-        };
-        self.backend.ask(&LeaderRequest::Attach(request)).await.map_err(AttachError::Managers)?;
-        self.wait_ready(intent).await
-    }
-
     /// Waits until the name of the attachment resolves.
     async fn wait_ready(&self, intent: &Intent) -> Result<(), AttachError> {
         let (id, mut errors) = (intent.id, self.errors.subscribe());
@@ -295,13 +278,10 @@ impl AttachmentManager {
             };
             let _ = assigned.wait_for(unknown).await;
         };
-        match timeout(GONE_DEADLINE, gone).await {
-            Ok(()) => Ok(intent),
-            Err(_) => {
-                let reason = "timed out waiting for the managers; the removal continues".to_owned();
-                Err(AttachError::NotGone { name: intent.name, reason })
-            }
-        }
+        let reason = "timed out waiting for the managers; the removal continues".to_owned();
+        let late = |_| AttachError::NotGone { name: intent.name.clone(), reason };
+        timeout(GONE_DEADLINE, gone).await.map_err(late)?;
+        Ok(intent)
     }
 }
 

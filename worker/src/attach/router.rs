@@ -130,28 +130,18 @@ impl Connection {
         let link = blocking(move || router.connect(&guest)).await?;
         let wanted = Some((lease.clone(), link));
         if self.announced != wanted {
-            self.announce(intent, &device.name, lease, link).await?;
+            self.announced = None;
+            self.servers.shutdown().await;
+            if device.kind == DeviceKind::Host {
+                resolved::register(&device.name, lease.server, &lease.domain).await;
+            } else {
+                let router = Router::at(&intent.netns);
+                let serve = move || router.enter(|| guest::serve(&lease, link));
+                self.servers = blocking(serve).await??;
+            }
             self.announced = wanted;
         }
         self.checked = Some(Instant::now());
-        Ok(())
-    }
-
-    async fn announce(
-        &mut self,
-        intent: &Intent,
-        device: &str,
-        lease: Lease,
-        link: GuestLink,
-    ) -> Result<(), RouterError> {
-        self.announced = None;
-        self.servers.shutdown().await;
-        if intent.kind() == Some(DeviceKind::Host) {
-            resolved::register(device, lease.server, &lease.domain).await;
-        } else {
-            let router = Router::at(&intent.netns);
-            self.servers = blocking(move || router.enter(|| guest::serve(&lease, link))).await??;
-        }
         Ok(())
     }
 }

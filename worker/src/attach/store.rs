@@ -137,9 +137,7 @@ impl AttachmentStore {
             if let Some(intent) = intents.get_mut(&id).filter(|intent| intent.phase == from) {
                 match to {
                     Some(to) => intent.phase = to,
-                    None => {
-                        intents.remove(&id);
-                    }
+                    None => _ = intents.remove(&id),
                 }
             }
             Ok(())

@@ -55,7 +55,7 @@ impl Leader {
     /// The manager's error, or UNAVAILABLE if none responded; the request may then have taken
     /// effect.
     pub async fn ask(&self, ask: &LeaderRequest) -> Result<(), Status> {
-        self.call(|client| send(client, ask)).await
+        self.call_any(|channel| send(Client::new(channel), ask)).await
     }
 
     /// Reads a secret with its content.
@@ -63,22 +63,15 @@ impl Leader {
     /// # Errors
     /// As for [`Self::ask`]; PERMISSION_DENIED on a worker.
     pub async fn read_secret(&self, request: &GetSecretRequest) -> Result<SecretSpec, Status> {
-        let read = |mut client: Client| async move { client.read_secret(request.clone()).await };
-        Ok(self.call(read).await?.into_inner())
+        let read = |channel| async move { Client::new(channel).read_secret(request.clone()).await };
+        Ok(self.call_any(read).await?.into_inner())
     }
 
     /// Looks up a network of the cluster.
     pub async fn network(&self, name: &str) -> Result<Option<Network>, Status> {
         let request = || GetNetworkRequest { network: name.to_owned() };
-        let get = |mut client: Client| async move { client.get_network(request()).await };
-        Ok(self.call(get).await?.into_inner().network)
-    }
-
-    async fn call<T, F>(&self, send: impl Fn(Client) -> F) -> Result<T, Status>
-    where
-        F: Future<Output = Result<T, Status>>,
-    {
-        self.call_any(|channel| send(Client::new(channel))).await
+        let get = |channel| async move { Client::new(channel).get_network(request()).await };
+        Ok(self.call_any(get).await?.into_inner().network)
     }
 
     /// Like [`Self::ask`], for a call of any service.
@@ -109,10 +102,8 @@ impl Leader {
                 tokio::time::sleep(PAUSE).await;
             }
         };
-        match timeout(DEADLINE, rounds).await {
-            Ok(answer) => answer,
-            Err(_) => Err(Status::unavailable(last)),
-        }
+        let answer = timeout(DEADLINE, rounds).await;
+        answer.unwrap_or_else(|_| Err(Status::unavailable(last)))
     }
 
     /// Returns the managers, starting with that of the session.

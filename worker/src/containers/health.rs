@@ -9,9 +9,9 @@ use std::{
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _},
     sync::watch,
-    task::JoinHandle,
     time::{Instant, sleep, timeout},
 };
+use tokio_util::task::AbortOnDropHandle;
 use weft_model::{
     TaskId,
     object::HealthState,
@@ -78,15 +78,6 @@ impl HealthRegistry {
     }
 }
 
-/// Health checks of one run, which end when this is dropped.
-pub(crate) struct HealthChecks(JoinHandle<()>);
-
-impl Drop for HealthChecks {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
-}
-
 /// Returns the command of a health check; `None` without a check.
 pub(crate) fn command(spec: Option<&Spec>) -> Option<Vec<String>> {
     match &spec?.test {
@@ -97,18 +88,18 @@ pub(crate) fn command(spec: Option<&Spec>) -> Option<Vec<String>> {
     }
 }
 
-/// Starts the health checks of a running container, if its spec has any.
+/// Starts the health checks of a running container, if its spec has any. They end with the handle.
 pub(crate) fn watch(
     runtime: &Arc<dyn Runtime>,
     id: &ContainerId,
     spec: Option<&Spec>,
     initial: HealthState,
-) -> (watch::Receiver<Option<Health>>, Option<HealthChecks>) {
+) -> (watch::Receiver<Option<Health>>, Option<AbortOnDropHandle<()>>) {
     let Some((args, spec)) = command(spec).zip(spec) else { return (watch::channel(None).1, None) };
     let health = Health::unprobed(initial);
     let (sender, results) = watch::channel(Some(health.clone()));
     let checks = Checks { runtime: Arc::clone(runtime), id: id.clone(), args, spec: spec.clone() };
-    (results, Some(HealthChecks(tokio::spawn(checks.run(health, sender)))))
+    (results, Some(AbortOnDropHandle::new(tokio::spawn(checks.run(health, sender)))))
 }
 
 struct Checks {

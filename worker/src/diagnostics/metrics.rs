@@ -13,7 +13,7 @@ mod of_local;
 use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 
 use weft_dns::server::{Origin, Outcome, Totals, WAITS};
-use weft_model::{Assignments, State};
+use weft_model::State;
 use weft_proto::v1::NodeLinksResponse;
 use weft_worker_runtime::{Found, Phase};
 
@@ -101,9 +101,8 @@ pub async fn read(worker: &Worker, run_dir: &Path) -> Reading {
 }
 
 pub fn families(reading: &Reading) -> Vec<Family> {
-    let assignments = &*reading.assigned.1;
-    let indexed = AssignmentIndex::new(assignments);
-    let mut all = session(&reading.session_status, assignments, &reading.reconcile_status);
+    let indexed = AssignmentIndex::new(&reading.assigned.1);
+    let mut all = session(reading);
     all.extend(data_plane(&reading.reconcile_status));
     all.push(counter("policy_drops", "Packets that policies have dropped", reading.policy_drops));
     all.extend(members(reading, &indexed));
@@ -125,11 +124,8 @@ fn label(name: &'static str, value: impl Into<String>) -> Labels {
     vec![(name, value.into())]
 }
 
-fn session(
-    session_status: &SessionStatus,
-    assignments: &Assignments,
-    reconcile_status: &ReconcileStatus,
-) -> Vec<Family> {
+fn session(reading: &Reading) -> Vec<Family> {
+    let Reading { session_status, assigned: (_, assignments), reconcile_status, .. } = reading;
     let help = "Whether the node is connected to a manager";
     vec![
         gauge("session_up", help, session_status.manager.is_some()),

@@ -74,12 +74,8 @@ impl Trace<'_> {
                 failed("route", format!("{first}: {error}"), hint)
             })?
             .ip();
-        let own = self
-            .assigned
-            .endpoints
-            .values()
-            .copied()
-            .find(|it| it.addresses.contains(&source) && self.is_here(it));
+        let mut endpoints = self.assigned.endpoints.values().copied();
+        let own = endpoints.find(|it| it.addresses.contains(&source) && self.is_here(it));
         let network = own.and_then(|own| self.assigned.networks.get(&own.network));
         let on = network.map(|it| format!(" on network {}", it.name)).unwrap_or_default();
         hops.push(passed("route", format!("from {source}{on}")));
@@ -253,9 +249,5 @@ impl Trace<'_> {
 }
 
 fn pinged(to: IpAddr) -> io::Result<()> {
-    if ping::answers(&[to], ping::SMALL)[&to] {
-        Ok(())
-    } else {
-        Err(io::ErrorKind::TimedOut.into())
-    }
+    ping::answers(&[to], ping::SMALL)[&to].then_some(()).ok_or(io::ErrorKind::TimedOut.into())
 }

@@ -7,6 +7,7 @@ use std::{collections::BTreeSet, fs, io, path::Path};
 
 use ipnet::IpNet;
 
+pub(crate) use links::ip;
 pub use links::{addresses, is_guest_bridge, machine};
 pub use routes::{Used, used};
 pub(crate) use routes::{by_route, routes, routes_v6};

@@ -47,8 +47,7 @@ pub(super) fn merge(
     }
     let ranges = merged.exposed_ports.keys().filter_map(|ports| exposed(ports));
     // Ranges may overlap.
-    let mut exposed = BTreeSet::new();
-    exposed.extend(ranges.flatten());
+    let exposed: BTreeSet<_> = ranges.flatten().collect();
     Ok((out, exposed.into_iter().collect()))
 }
 

@@ -137,19 +137,14 @@ impl Images {
             (Err(_), None) => self.find(&spec.image).await?,
         };
         let reserved = Some(self.reserve(id));
-        let spec = spec.clone();
-        let (config, image) = self
-            .blocking({
-                let (name, state_dir) = (spec.image.clone(), self.state_dir.clone());
-                move |store| {
-                    let missing = |_| Error::NotFound(familiar(&name));
-                    store.image(&id).map_err(missing)?;
-                    store.touch(&id);
-                    Ok((store.config(&id)?, layers(store, &name, &id, &state_dir)?))
-                }
-            })
-            .await?;
-        let (mut spec, exposed) = merge::merge(&spec, &config.config)?;
+        let (name, state_dir) = (spec.image.clone(), self.state_dir.clone());
+        let read = move |store: &Store| {
+            store.image(&id).map_err(|_| Error::NotFound(familiar(&name)))?;
+            store.touch(&id);
+            Ok((store.config(&id)?, layers(store, &name, &id, &state_dir)?))
+        };
+        let (config, image) = self.blocking(read).await?;
+        let (mut spec, exposed) = merge::merge(spec, &config.config)?;
         spec.image_id = id.to_string();
         Ok(Prepared { spec, image, platform: Some(config.platform()), exposed, reserved })
     }

@@ -34,7 +34,12 @@ pub(super) struct Reporter(Arc<watch::Sender<Progress>>);
 
 impl Reporter {
     pub(super) fn layer(&self, event: LayerEvent) {
-        self.0.send_modify(|progress| progress.note(event));
+        self.0.send_modify(|Progress { layers, .. }| {
+            match layers.iter_mut().find(|it| it.layer == event.layer) {
+                Some(layer) => *layer = event,
+                None => layers.push(event),
+            }
+        });
     }
 
     pub(super) fn config(&self, config: Bytes) {
@@ -50,15 +55,6 @@ pub struct Progress {
     pub config: Option<Bytes>,
     /// Result, once the pull has ended.
     pub result: Option<Result<Pulled, Error>>,
-}
-
-impl Progress {
-    fn note(&mut self, event: LayerEvent) {
-        match self.layers.iter_mut().find(|layer| layer.layer == event.layer) {
-            Some(layer) => *layer = event,
-            None => self.layers.push(event),
-        }
-    }
 }
 
 /// A caller's interest in a pull, which is cancelled with the last one. Finished layers are kept for
@@ -104,9 +100,6 @@ impl PullHandle {
 
 impl Images {
     /// Pulls an image, or joins the same pull of another caller.
-    ///
-    /// # Errors
-    /// If no pull can be started.
     pub fn pull(
         &self,
         name: &ImageName,

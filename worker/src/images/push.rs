@@ -19,13 +19,7 @@ pub enum PushUpdate {
 }
 
 /// A push, which is cancelled when this is dropped.
-pub struct PushHandle(mpsc::UnboundedReceiver<PushUpdate>);
-
-impl PushHandle {
-    pub async fn next(&mut self) -> Option<PushUpdate> {
-        self.0.recv().await
-    }
-}
+pub type PushHandle = mpsc::UnboundedReceiver<PushUpdate>;
 
 impl Images {
     /// Pushes the image of this name.
@@ -48,6 +42,6 @@ impl Images {
             };
             let _ = news.send(PushUpdate::Done(result.map_err(Error::from)));
         });
-        Ok(PushHandle(receiver))
+        Ok(receiver)
     }
 }

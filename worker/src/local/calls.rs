@@ -55,16 +55,17 @@ impl LocalEngine {
         {
             return Ok(());
         }
-        let start = self.propose_start(request, id).await?;
-        Self::started(&handle, id, start).await
+        self.start_anew(request, id, &handle).await
     }
 
-    /// Waits until a start was handled.
-    async fn started(
-        handle: &ContainerHandle,
+    /// Requests a start and waits until it was handled.
+    async fn start_anew(
+        &self,
+        request: Option<Named>,
         id: ContainerId,
-        start: u64,
+        handle: &ContainerHandle,
     ) -> Result<(), CallError> {
+        let start = self.propose_start(request, id).await?;
         let mut live = handle.live.subscribe();
         // This function holds the handle, so the sender is alive.
         let Ok(live) = live.wait_for(|live| live.start >= start || live.gone).await else {
@@ -89,13 +90,8 @@ impl LocalEngine {
         let cursor = Some(self.port_cursor.load(Ordering::Relaxed)).filter(|port| *port > 0);
         let done = self.store.propose(request, move |state| {
             let container = known(state, id)?;
-            let choice = choose::Ports {
-                state,
-                defaults: &defaults,
-                v6,
-                cursor,
-                is_taken: &networks::is_taken,
-            };
+            let is_taken = &networks::is_taken;
+            let choice = choose::Ports { state, defaults: &defaults, v6, cursor, is_taken };
             let ports = choice.choose(container)?;
             Ok(vec![Command::SetContainer { id, wanted: Wanted::Running, ports, force: Force::No }])
         });
@@ -116,8 +112,7 @@ impl LocalEngine {
     ) -> Result<(), CallError> {
         let handle = self.table.handle(id);
         handle.set_stop_options(StopOptions { grace, ..StopOptions::default() });
-        let start = self.propose_start(request, id).await?;
-        Self::started(&handle, id, start).await
+        self.start_anew(request, id, &handle).await
     }
 
     /// Stops a container and returns when it has ended, at once if it had before.
@@ -223,14 +218,11 @@ impl LocalEngine {
             let live = handle.live.borrow();
             (live.phase, live.run)
         };
-        match phase {
-            Activity::Up { .. } => {
-                let session = self.context.runtime.attach(&runtime_id(id), config).await;
-                let _ = tell.send(session.map(|session| (session, run)));
-            }
-            Activity::Down | Activity::Starting | Activity::Restarting | Activity::Removing => {
-                handle.attach(Attaching { config, tell });
-            }
+        if matches!(phase, Activity::Up { .. }) {
+            let session = self.context.runtime.attach(&runtime_id(id), config).await;
+            let _ = tell.send(session.map(|session| (session, run)));
+        } else {
+            handle.attach(Attaching { config, tell });
         }
         if let Err(gone) = known(&self.state(), id) {
             // The container was removed meanwhile, so this handle has no driver.

@@ -8,7 +8,7 @@ use weft_model::{
 use weft_proto::v1;
 use weft_worker_runtime::ContainerConfig;
 
-use super::{CallError, LocalEngine, calls::known, make::runtime_id};
+use super::{CallError, LocalEngine, calls::known, leases::on_cluster, make::runtime_id};
 
 impl LocalEngine {
     /// Renames a container, also in DNS.
@@ -22,9 +22,7 @@ impl LocalEngine {
         let container = known(&state, id)?;
         self.update_runtime(id, &container.spec).await?;
         // The managers learn a name with the attachment.
-        for endpoint in
-            container.endpoints.iter().filter(|endpoint| endpoint.is_on_cluster_network())
-        {
+        for endpoint in on_cluster(container) {
             let spec = endpoint.spec.clone();
             let wire = v1::EndpointSpec {
                 network: spec.network.to_string(),
@@ -53,10 +51,8 @@ impl LocalEngine {
         let new = updated(RunSpec::clone(&old), request).map_err(Rejected::from)?;
         self.update_runtime(id, &new).await?;
         let (limits, cgroup) = (new.container.limits, new.container.cgroup);
-        let saved = self
-            .store
-            .command(Command::UpdateContainer { id, limits, cgroup, restart: new.restart })
-            .await;
+        let update = Command::UpdateContainer { id, limits, cgroup, restart: new.restart };
+        let saved = self.store.command(update).await;
         if saved.is_err() {
             self.update_runtime(id, &old).await?;
         }
@@ -82,9 +78,7 @@ impl LocalEngine {
 }
 
 fn check_rename(container: &Container) -> Result<(), Rejected> {
-    if container.wanted != Wanted::Running
-        || !container.endpoints.iter().any(|one| one.is_on_cluster_network())
-    {
+    if container.wanted != Wanted::Running || on_cluster(container).next().is_none() {
         return Ok(());
     }
     let name = &container.spec.name;

@@ -2,7 +2,7 @@
 //! that checks which ports other programs use.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
 };
 
@@ -11,34 +11,24 @@ use weft_model::{
     AttachmentId, Container, NetworkId, Rejected, State,
     command::NewEndpoint,
     object::{BoundPorts, PortBinding},
-    spec::{EndpointSpec, Protocol, RunSpec, Scope},
+    spec::{EndpointSpec, Protocol, Scope},
 };
 use weft_overlay::mac_for;
 
 use super::plugins::Granted;
 use crate::network::{defaults::Defaults, desired::own};
 
-/// Chooses the endpoints of a new container. `names` returns the ID of each attachment.
-pub(super) fn endpoints(
-    state: &State,
-    spec: &RunSpec,
-    granted: &Granted,
-    names: impl Fn(NetworkId) -> AttachmentId,
-) -> Result<Vec<NewEndpoint>, Rejected> {
-    let each = |(index, asked): (usize, &EndpointSpec)| {
-        endpoint(state, asked, granted, names(asked.network), format!("eth{index}"))
-    };
-    spec.endpoints.iter().enumerate().map(each).collect()
-}
-
-/// Chooses the endpoint for one more network of a container.
+/// Chooses the endpoint of a container on a network. `leased` has the attachments on those of the
+/// cluster.
 pub(super) fn endpoint(
     state: &State,
     asked: &EndpointSpec,
     granted: &Granted,
-    attachment: AttachmentId,
+    leased: &BTreeMap<NetworkId, AttachmentId>,
     ifname: String,
 ) -> Result<NewEndpoint, Rejected> {
+    let held = leased.get(&asked.network).copied();
+    let attachment = held.unwrap_or_else(|| AttachmentId::from_bytes(rand::random()));
     if let Some((addresses, mac)) = granted.get(&asked.network).cloned() {
         return Ok(NewEndpoint { attachment, mac: asked.mac.unwrap_or(mac), addresses, ifname });
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tokio::sync::{oneshot, watch};
-use weft_model::{AttachmentId, Command, ContainerId, NetworkId, Rejected, State};
+use weft_model::{Command, ContainerId, NetworkId, Rejected, State};
 use weft_model::{command::Named, object::Holder, spec::EndpointSpec};
 use weft_proto::v1;
 
@@ -34,27 +34,18 @@ impl LocalEngine {
         let asked: &mut [_] = if is_repeated { &mut [] } else { std::slice::from_mut(&mut wire) };
         let leased = self.lease(&name, asked).await?;
         let granted = self.request_addresses(asked, &leased).await?;
-        let (attachments, addresses) = (leased.attachments(), granted.clone());
+        let (attachments, addresses) = (leased.of.clone(), granted.clone());
         let (tell, told) = oneshot::channel();
         let done = self.store.propose(request, move |state| {
             let container = known(state, id)?;
             let spec = read(&wire, state)?;
-            let held = attachments.get(&spec.network).copied();
-            let attachment = held.unwrap_or_else(|| AttachmentId::from_bytes(rand::random()));
             let ifname = choose::ifname(state, container);
-            let endpoint = choose::endpoint(state, &spec, &addresses, attachment, ifname)?;
+            let endpoint = choose::endpoint(state, &spec, &addresses, &attachments, ifname)?;
             // Fails if the caller was cancelled.
             let _ = tell.send(spec.network);
             Ok(vec![Command::Connect { container: id, spec, endpoint }])
         });
-        let Done { state, .. } = match done.await {
-            Ok(done) => done,
-            Err(error) => {
-                self.release_leases(&leased).await;
-                self.return_rejected(&granted, &error).await;
-                return Err(error.into());
-            }
-        };
+        let Done { state, .. } = self.or_release(done.await, &leased, &granted).await?;
         let container = known(&state, id)?.clone();
         let newest = || container.endpoints.last().map(|endpoint| endpoint.spec.network);
         // A repeated request is not evaluated again: use the newest endpoint.

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use weft_image::platform::Platform;
 use weft_model::{
-    AttachmentId, Command, ContainerId, Rejected, State,
+    Command, ContainerId, Rejected, State,
     command::{Force, Named},
     spec::{Mount, Protocol, RunSpec},
 };
@@ -44,7 +44,7 @@ impl LocalEngine {
         // Reserved until the container is in the state.
         let chosen = wire.name.is_empty().then(|| self.names.reserve(|| self.state()));
         if let Some(chosen) = &chosen {
-            chosen.name().clone_into(&mut wire.name);
+            chosen.name.clone_into(&mut wire.name);
         }
         if !is_repeated {
             self.ensure_default_bridge(&wire.network_mode, &wire.networks).await?;
@@ -52,7 +52,7 @@ impl LocalEngine {
         let asked: &mut [_] = if is_repeated { &mut [] } else { &mut wire.networks };
         let leased = self.lease(&wire.name.clone(), asked).await?;
         let granted = self.request_addresses(asked, &leased).await?;
-        let (attachments, addresses) = (leased.attachments(), granted.clone());
+        let (attachments, addresses) = (leased.of.clone(), granted.clone());
         let merged = prepared.as_ref().map(|now| (now.spec.clone(), now.exposed.clone()));
         let made = self.store.propose(request, move |state| {
             let mut spec = read(&wire, state)?;
@@ -62,21 +62,13 @@ impl LocalEngine {
                 spec.expose.extend(exposed.into_iter().filter(|port| !given.contains(port)));
             }
             spec.check()?;
-            let name = |network| {
-                let held = attachments.get(&network).copied();
-                held.unwrap_or_else(|| AttachmentId::from_bytes(rand::random()))
-            };
-            let endpoints = choose::endpoints(state, &spec, &addresses, name)?;
+            let endpoints = spec.endpoints.iter().enumerate().map(|(index, asked)| {
+                choose::endpoint(state, asked, &addresses, &attachments, format!("eth{index}"))
+            });
+            let endpoints = endpoints.collect::<Result<_, _>>()?;
             Ok(vec![Command::CreateContainer { id, spec: Arc::new(spec), endpoints }])
         });
-        let Done { applied, state } = match made.await {
-            Ok(done) => done,
-            Err(error) => {
-                self.release_leases(&leased).await;
-                self.return_rejected(&granted, &error).await;
-                return Err(error.into());
-            }
-        };
+        let Done { applied, state } = self.or_release(made.await, &leased, &granted).await?;
         let id = applied.id.parse().unwrap_or(id);
         let name = state.container(id).map(|c| c.spec.name.clone()).unwrap_or_default();
         Ok(CreatedContainer { id, name, platform: prepared.and_then(|now| now.platform) })

@@ -26,7 +26,8 @@ pub(super) fn check_new(spec: &NetworkSpec) -> Result<(), Rejected> {
     if lacks_ovs(spec) {
         return Ok(());
     }
-    let Some(links) = links() else { return Ok(()) };
+    // Without permission to list devices, the kernel reports problems later.
+    let Ok(links) = host_links() else { return Ok(()) };
     check(spec, &links)?;
     let Some(name) = spec.bridge_name() else { return Ok(()) };
     match links.get(name) {
@@ -46,7 +47,7 @@ pub(super) fn missing(spec: &NetworkSpec) -> Option<String> {
     if lacks_ovs(spec) {
         return Some(ovs::NOT_RUNNING.to_owned());
     }
-    let links = links()?;
+    let links = host_links().ok()?;
     if spec.is_predefined() {
         let missing = missing_among(spec.bridge_name()?, &links)?;
         return Some(format!("{}; {}", missing.why, missing.hint));
@@ -57,18 +58,13 @@ pub(super) fn missing(spec: &NetworkSpec) -> Option<String> {
 /// Returns why the bridge of the daemon's `--bridge` cannot be used. `address` is its current
 /// address.
 pub(super) fn missing_bridge(name: &str, address: Option<IpNet>) -> Option<Missing> {
-    let missing = links().and_then(|links| missing_among(name, &links));
+    let missing = host_links().ok().and_then(|links| missing_among(name, &links));
     missing.or_else(|| {
         address.is_none().then(|| Missing {
             why: format!("bridge {name} has no IPv4 address"),
             hint: format!("ip address add 192.168.5.1/24 dev {name}"),
         })
     })
-}
-
-/// Returns `None` without permission to list devices; the kernel then reports problems later.
-fn links() -> Option<BTreeMap<String, HostLink>> {
-    host_links().ok()
 }
 
 fn missing_among(bridge: &str, links: &BTreeMap<String, HostLink>) -> Option<Missing> {

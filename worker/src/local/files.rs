@@ -59,17 +59,12 @@ impl View<'_> {
 
     fn resolv_conf(&self, container: &Container, overrides: &Overrides) -> String {
         let conf = self.host.with(overrides);
-        if self.uses_internal_dns(container) {
+        // As in Docker, Weft's DNS server does not answer on the default bridge alone.
+        if container.endpoints.iter().any(|endpoint| has_names(self.networks.own, endpoint)) {
             return conf.text();
         }
         let v6 = self.addresses(container).iter().any(IpAddr::is_ipv6);
         conf.direct(if v6 { Ipv6::Enabled } else { Ipv6::Disabled })
-    }
-
-    /// Whether Weft's DNS server answers the container. It does not on the default bridge alone, as
-    /// in Docker.
-    fn uses_internal_dns(&self, container: &Container) -> bool {
-        container.endpoints.iter().any(|endpoint| has_names(self.networks.own, endpoint))
     }
 
     fn hosts(&self, container: &Container) -> String {

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use weft_model::{AttachmentId, Container, Network, NetworkId, Rejected};
+use weft_model::{AttachmentId, Container, Network, NetworkId, Rejected, object::Endpoint};
 use weft_proto::v1::{AttachForeignRequest, EndpointSpec};
 
 use super::named::{ambiguous, is_exact_match, prefers_local};
@@ -22,35 +22,18 @@ use crate::{cluster::LeaderRequest, network::desired::AssignmentIndex};
 const DEADLINE: Duration = Duration::from_secs(20);
 
 /// Requested attachments that are not yet in the state.
-#[derive(Default)]
-pub(super) struct Leases(Mutex<BTreeSet<AttachmentId>>);
-
-impl Leases {
-    fn change(&self, change: impl FnOnce(&mut BTreeSet<AttachmentId>)) {
-        change(&mut lock(&self.0));
-    }
-
-    fn holds(&self, id: AttachmentId) -> bool {
-        lock(&self.0).contains(&id)
-    }
-}
+pub(super) type Leases = Mutex<BTreeSet<AttachmentId>>;
 
 /// Attachments obtained by one call, by network.
 pub struct Leased<'a> {
     local: &'a LocalEngine,
-    of: BTreeMap<NetworkId, AttachmentId>,
+    pub(super) of: BTreeMap<NetworkId, AttachmentId>,
 }
 
 impl Drop for Leased<'_> {
     fn drop(&mut self) {
         // The state now lists their containers.
-        self.local.leases.change(|held| held.retain(|id| !self.of.values().any(|own| own == id)));
-    }
-}
-
-impl Leased<'_> {
-    pub(super) fn attachments(&self) -> BTreeMap<NetworkId, AttachmentId> {
-        self.of.clone()
+        lock(&self.local.leases).retain(|id| !self.of.values().any(|own| own == id));
     }
 }
 
@@ -58,11 +41,9 @@ impl LocalEngine {
     /// Whether an attachment belongs to a container of this node.
     pub(crate) fn holds(&self, id: AttachmentId) -> bool {
         // Checks the state last: a lease ends only when the container is in the state.
-        self.leases.holds(id) || {
-            let state = self.store.state();
-            let of = |container: &Container| container.endpoints.iter().any(|e| e.attachment == id);
-            state.containers().any(|container| of(container))
-        }
+        let is_leased = lock(&self.leases).contains(&id);
+        is_leased
+            || self.state().containers().any(|it| it.endpoints.iter().any(|e| e.attachment == id))
     }
 
     /// Requests addresses for those of `wanted` that are cluster networks, and replaces their names
@@ -126,9 +107,7 @@ impl LocalEngine {
             return Ok(Some((network, attachment)));
         }
         self.detach(attachment).await;
-        self.leases.change(|held| {
-            held.remove(&attachment);
-        });
+        lock(&self.leases).remove(&attachment);
         let own = own?;
         let several = [(own.id, own.spec.name.as_str()), (network, shared.as_str())];
         Err(ambiguous(word, &several).into())
@@ -152,9 +131,7 @@ impl LocalEngine {
             service: String::new(),
             addresses: endpoint.addresses.clone(),
         };
-        self.leases.change(|held| {
-            held.insert(attachment);
-        });
+        lock(&self.leases).insert(attachment);
         let asked = self.backend.ask(&LeaderRequest::Attach(request)).await;
         let known = match asked {
             Ok(()) => self.assigned_network(attachment).await,
@@ -162,9 +139,7 @@ impl LocalEngine {
         };
         if known.is_err() {
             // If the managers have created it anyway, the attachment manager releases it.
-            self.leases.change(|held| {
-                held.remove(&attachment);
-            });
+            lock(&self.leases).remove(&attachment);
         }
         known.map(|network| (network, attachment))
     }
@@ -192,8 +167,9 @@ impl LocalEngine {
         }
     }
 
-    async fn detach(&self, attachment: AttachmentId) {
+    pub(super) async fn detach(&self, attachment: AttachmentId) {
         if let Err(status) = self.backend.ask(&LeaderRequest::Detach(attachment)).await {
+            // The attachment manager releases it later.
             let (id, reason) = (attachment.short(), status.message());
             tracing::warn!(attachment = %id, reason, "failed to release the attachment, trying again later");
         }
@@ -201,9 +177,7 @@ impl LocalEngine {
 
     /// Waits until the data plane knows the container's addresses on cluster networks.
     pub(super) async fn wait_for_addresses(&self, container: &Container) -> Result<(), CallError> {
-        for endpoint in
-            container.endpoints.iter().filter(|endpoint| endpoint.is_on_cluster_network())
-        {
+        for endpoint in on_cluster(container) {
             self.assigned_network(endpoint.attachment).await?;
         }
         let revision = self.context.assigned.borrow().1.revision;
@@ -213,4 +187,9 @@ impl LocalEngine {
         let _ = tokio::time::timeout(DEADLINE, seen).await;
         Ok(())
     }
+}
+
+/// Returns the endpoints of a container on networks of the cluster.
+pub(super) fn on_cluster(container: &Container) -> impl Iterator<Item = &Endpoint> {
+    container.endpoints.iter().filter(|endpoint| endpoint.is_on_cluster_network())
 }

@@ -13,12 +13,10 @@ use weft_worker_runtime::{
 };
 
 use super::files::{Texts, View, Written, hostname, overrides};
-use super::{LocalEngine, devices, live::Activity};
+use super::{LocalEngine, devices, leases::on_cluster, live::Activity};
 use crate::containers::driver::{Abort, ContainerDriver};
 use crate::network::desired::{AssignmentIndex, LocalSandbox, NetworkView};
-use crate::{
-    cluster::LeaderRequest, network::defaults::Defaults, network::reconciler::SandboxConfig,
-};
+use crate::{network::defaults::Defaults, network::reconciler::SandboxConfig};
 
 pub(super) fn runtime_id(id: ContainerId) -> RuntimeId {
     RuntimeId::new(id.to_string()).expect("64 hex digits are an ID")
@@ -106,11 +104,9 @@ async fn join(
     joiner: ContainerId,
     owner: ContainerId,
 ) -> Result<PathBuf, Abort> {
-    let state = local.store.state();
-    let name = state.container(owner).map_or_else(|| owner.short(), |c| c.spec.name.clone());
+    let name = local.name_of(owner);
     let found = local.context.runtime.status(&runtime_id(owner)).await;
-    let running = found.ok().filter(|status| status.phase == Phase::Running);
-    let Some(status) = running else {
+    let Some(status) = found.ok().filter(|status| status.phase == Phase::Running) else {
         return Err(Abort::failed(format!(
             "cannot join network of a non running container: {name}"
         )));
@@ -191,19 +187,17 @@ pub(super) async fn write_files(local: &LocalEngine, id: ContainerId, texts: &Te
     }
     let mut next = known.clone();
     let files = [
-        (EtcFile::ResolvConf, "resolv.conf", &known.resolv_conf, &texts.resolv_conf),
-        (EtcFile::Hosts, "hosts", &known.hosts, &texts.hosts),
+        (EtcFile::ResolvConf, &mut next.resolv_conf, &texts.resolv_conf),
+        (EtcFile::Hosts, &mut next.hosts, &texts.hosts),
     ];
-    for (file, name, known, text) in files {
+    for (file, known, text) in files {
+        let name = file.name();
         let present = fs::read_to_string(local.etc(id).join(name)).unwrap_or_default();
         if known == text || present != *known {
             continue;
         }
         match local.context.runtime.write_etc(&runtime_id(id), file, text).await {
-            Ok(()) => match file {
-                EtcFile::ResolvConf => next.resolv_conf.clone_from(text),
-                EtcFile::Hosts | EtcFile::Hostname => next.hosts.clone_from(text),
-            },
+            Ok(()) => known.clone_from(text),
             Err(error) => {
                 tracing::warn!(container = %id.short(), name, %error, "failed to write the file in /etc");
             }
@@ -235,14 +229,8 @@ impl LocalEngine {
     /// Releases the addresses on networks of the cluster and of plugins.
     pub(super) async fn release_addresses(&self, container: &Container) {
         self.context.drivers.leave(Holder::Container(container.id)).await;
-        for endpoint in
-            container.endpoints.iter().filter(|endpoint| endpoint.is_on_cluster_network())
-        {
-            if let Err(status) = self.backend.ask(&LeaderRequest::Detach(endpoint.attachment)).await
-            {
-                // The attachment manager releases it later.
-                tracing::warn!(attachment = %endpoint.attachment.short(), reason = status.message(), "failed to release the attachment, trying again later");
-            }
+        for endpoint in on_cluster(container) {
+            self.detach(endpoint.attachment).await;
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeSet,
+    iter::repeat_with,
     sync::{Arc, Mutex},
 };
 
@@ -33,7 +34,7 @@ pub(super) struct Names {
 /// A name that is reserved until this is dropped.
 pub(super) struct Reserved<'a> {
     names: &'a Names,
-    name: String,
+    pub name: String,
 }
 
 impl Names {
@@ -51,16 +52,9 @@ impl Names {
     }
 }
 
-impl Reserved<'_> {
-    pub(super) fn name(&self) -> &str {
-        &self.name
-    }
-}
-
 impl Drop for Reserved<'_> {
     fn drop(&mut self) {
-        let mut reserved = lock(&self.names.reserved);
-        reserved.remove(&self.name);
+        lock(&self.names.reserved).remove(&self.name);
     }
 }
 
@@ -72,12 +66,8 @@ fn generate(is_taken: impl Fn(&str) -> bool) -> String {
         let word = |words: &[&'static str]| words[rand::random_range(0..words.len())];
         format!("{}_{}", word(&FIRST), word(&SECOND))
     };
-    let mut drawn = std::iter::repeat_with(draw);
-    if let Some(name) = drawn.by_ref().take(TRIES).find(|name| !is_taken(name)) {
-        return name;
-    }
-    let numbered = drawn.map(|name| format!("{name}{}", rand::random::<u16>()));
-    numbered.into_iter().find(|name| !is_taken(name)).unwrap_or_default()
+    let numbered = repeat_with(draw).map(|name| format!("{name}{}", rand::random::<u16>()));
+    repeat_with(draw).take(TRIES).chain(numbered).find(|name| !is_taken(name)).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -96,7 +86,7 @@ mod tests {
         let names = Names::default();
         let pairs = FIRST.len() * SECOND.len();
         let held: Vec<_> = (0..pairs).map(|_| names.reserve(Arc::default)).collect();
-        let different: BTreeSet<_> = held.iter().map(|reserved| reserved.name()).collect();
+        let different: BTreeSet<_> = held.iter().map(|reserved| &reserved.name).collect();
         assert_eq!(different.len(), pairs);
         drop(held);
         assert!(names.reserved.lock().expect("not poisoned").is_empty());

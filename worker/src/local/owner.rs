@@ -232,8 +232,8 @@ impl LocalOwner {
     ) {
         tracing::warn!(container = %self.id.short(), why = message, "failed to start the container");
         let again = !asked && container.spec.restart.follows(exit_code, self.restarts);
-        let last = self.last(exit_code, message.clone(), false, started, SystemTime::now());
-        self.record_end(container, last, again).await;
+        let exit = Exit { code: exit_code, error: Some(message.clone()), ..unknown_exit() };
+        self.record_end(container, self.last(&exit, started), again).await;
         if again {
             self.restarts += 1;
         }
@@ -260,14 +260,12 @@ impl LocalOwner {
         let restarted =
             container.wanted == Wanted::Running && container.starts > self.handled_start;
         let error = exit.error.clone().unwrap_or_default();
-        let last = self.last(exit.code, error.clone(), exit.oom, started, exit.finished);
-        let rm = self.record_end(container, last, again || restarted).await;
+        let rm = self.record_end(container, self.last(exit, started), again || restarted).await;
         if again {
             self.restarts += 1;
         }
-        let code = exit.code;
         self.handle.update(|live| {
-            live.ended = Some(RunOutcome { run: live.run, exit_code: code, error });
+            live.ended = Some(RunOutcome { run: live.run, exit_code: exit.code, error });
             live.phase = match (rm, again || restarted) {
                 (true, _) => Activity::Removing,
                 (false, true) => Activity::Restarting,
@@ -277,22 +275,15 @@ impl LocalOwner {
         });
     }
 
-    fn last(
-        &self,
-        exit_code: i32,
-        error: String,
-        oom: bool,
-        started: SystemTime,
-        finished: SystemTime,
-    ) -> LastRun {
+    fn last(&self, exit: &Exit, started: SystemTime) -> LastRun {
         let health = self.handle.live.borrow().health.as_ref().map(|health| health.state);
         LastRun {
             start: self.handled_start.max(1),
-            exit_code,
-            error,
-            oom,
+            exit_code: exit.code,
+            error: exit.error.clone().unwrap_or_default(),
+            oom: exit.oom,
             started: time(started),
-            finished: time(finished),
+            finished: time(exit.finished),
             restarts: self.restarts,
             health,
         }
@@ -314,8 +305,7 @@ impl LocalOwner {
             (false, true) => Wanted::Removed,
             (false, false) => Wanted::Stopped,
         };
-        let command = Command::NoteContainer { id, last, wanted };
-        let mut commands = vec![command];
+        let mut commands = vec![Command::NoteContainer { id, last, wanted }];
         if rm {
             commands.push(Command::ForgetContainer { id });
         }

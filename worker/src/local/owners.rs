@@ -60,19 +60,20 @@ impl Owners {
     /// Passes each owner its container's new state, and starts missing owners.
     fn sync(&mut self, local: &Arc<LocalEngine>, state: &State, leftovers: &mut Leftovers) {
         for container in state.containers() {
-            match self.told.get(&container.id) {
-                Some(told) => {
-                    told.send_if_modified(|known| {
-                        let same =
-                            known.as_ref().is_some_and(|known| Arc::ptr_eq(known, container));
-                        if !same {
-                            *known = Some(Arc::clone(container));
-                        }
-                        !same
-                    });
+            let (id, newest) = (container.id, Some(Arc::clone(container)));
+            if let Some(told) = self.told.get(&id) {
+                if !told.borrow().as_ref().is_some_and(|known| Arc::ptr_eq(known, container)) {
+                    told.send_replace(newest);
                 }
-                None => self.begin(local, container, leftovers),
+                continue;
             }
+            if container.wanted == Wanted::Running {
+                // Set before the owner runs, so that the container does not appear stopped.
+                local.table.handle(id).update(|live| live.phase = Activity::Starting);
+            }
+            let (told, known) = watch::channel(newest);
+            self.set.spawn(owner::run(Arc::clone(local), id, known, leftovers.remove(&id)));
+            self.told.insert(id, told);
         }
         self.told.retain(|id, told| {
             let there = state.container(*id).is_some();
@@ -82,23 +83,6 @@ impl Owners {
             }
             there
         });
-    }
-
-    fn begin(
-        &mut self,
-        local: &Arc<LocalEngine>,
-        container: &Arc<Container>,
-        left: &mut Leftovers,
-    ) {
-        let id = container.id;
-        if container.wanted == Wanted::Running {
-            // Set before the owner runs, so that the container does not appear stopped.
-            local.table.handle(id).update(|live| live.phase = Activity::Starting);
-        }
-        let (told, known) = watch::channel(Some(Arc::clone(container)));
-        let left = left.remove(&id);
-        self.set.spawn(owner::run(Arc::clone(local), id, known, left));
-        self.told.insert(id, told);
     }
 }
 

@@ -9,11 +9,11 @@ use std::{
 };
 
 use tokio::task::JoinSet;
-use weft_model::{Command, ContainerId, NetworkId, Rejected, State, object::Holder};
+use weft_model::{Command, ContainerId, NetworkId, Rejected, object::Holder};
 use weft_overlay::Mac;
 use weft_proto::{allocator::Allocator as _, v1};
 
-use super::{CallError, LocalEngine, ProposeError, leases::Leased};
+use super::{CallError, LocalEngine, ProposeError, leases::Leased, store::Done};
 use crate::network::{desired::AssignmentIndex, drivers::PluginEndpoint};
 
 /// Delay before a failed release is repeated.
@@ -93,11 +93,20 @@ impl LocalEngine {
         Ok(granted)
     }
 
-    /// Releases the addresses of a change that was rejected.
-    pub(super) async fn return_rejected(&self, granted: &Granted, error: &ProposeError) {
-        if matches!(error, ProposeError::Rejected(_)) {
+    /// Releases what a change has obtained, if it has failed.
+    pub(super) async fn or_release(
+        &self,
+        done: Result<Done, ProposeError>,
+        leased: &Leased<'_>,
+        granted: &Granted,
+    ) -> Result<Done, ProposeError> {
+        if done.is_err() {
+            self.release_leases(leased).await;
+        }
+        if matches!(done, Err(ProposeError::Rejected(_))) {
             self.return_addresses(granted).await;
         }
+        done
     }
 
     async fn return_addresses(&self, granted: &Granted) {
@@ -138,7 +147,8 @@ impl LocalEngine {
         drop(first);
         let (mut jobs, mut busy) = (JoinSet::new(), BTreeSet::new());
         loop {
-            let plugins = owed(&changes.borrow_and_update());
+            let plugins: BTreeSet<_> =
+                changes.borrow_and_update().releases().map(|it| it.plugin.clone()).collect();
             for plugin in plugins {
                 if busy.insert(plugin.clone()) {
                     jobs.spawn(Arc::clone(&self).release_or_pause(plugin));
@@ -161,11 +171,6 @@ impl LocalEngine {
         }
         plugin
     }
-}
-
-/// Returns the plugins that have resources to take back.
-fn owed(state: &State) -> BTreeSet<String> {
-    state.releases().map(|release| release.plugin.clone()).collect()
 }
 
 /// Returns a local unicast address. A driver may need it before there is an IP address to derive

@@ -67,21 +67,17 @@ pub(super) fn configure(
     }
     let mut pending = Vec::new();
     let config = BridgeConfig::new(defaults, &store.state(), &mut pending);
-    match config.apply(store, defaults, runs) {
-        Ok(()) => return Ok(pending),
+    let mut is_applied = |setting: &str, result| match result {
         Err(StartError::Networks(ProposeError::Rejected(why))) => {
-            pending.push(pending_because(&config.setting, &why));
+            pending.push(pending_because(setting, &why));
+            Ok(false)
         }
-        Err(error) => return Err(error),
-    }
-    if bridge(&store.state()).is_none() {
-        match make_plain_bridge(store, defaults, runs) {
-            Ok(()) => {}
-            Err(StartError::Networks(ProposeError::Rejected(why))) => {
-                pending.push(pending_because("the default network", &why));
-            }
-            Err(error) => return Err(error),
-        }
+        other => other.map(|()| true),
+    };
+    if !is_applied(&config.setting, config.apply(store, defaults, runs))?
+        && bridge(&store.state()).is_none()
+    {
+        is_applied("the default network", make_plain_bridge(store, defaults, runs))?;
     }
     Ok(pending)
 }
@@ -315,14 +311,12 @@ impl LocalEngine {
         let runs: Runs = Arc::new(|_| false);
         let made = tokio::task::spawn_blocking(move || make_plain_bridge(&store, &defaults, &runs));
         match made.await {
-            Ok(Err(StartError::Networks(ProposeError::Rejected(why)))) => Err(match why {
-                Rejected::Exhausted { pool, detail, .. } => {
-                    let hint = NO_BRIDGE_HINT.to_owned();
-                    Rejected::Exhausted { pool, detail, hint }
+            Ok(Err(StartError::Networks(ProposeError::Rejected(mut why)))) => {
+                if let Rejected::Exhausted { hint, .. } = &mut why {
+                    NO_BRIDGE_HINT.clone_into(hint);
                 }
-                other => other,
+                Err(why.into())
             }
-            .into()),
             // Other errors are reported when the network is not found.
             _ => Ok(()),
         }
@@ -351,10 +345,9 @@ impl LocalEngine {
     fn note_pending(&self, now: Vec<Pending>) {
         let before = self.pending.send_replace(now.clone());
         now.iter().filter(|pending| !before.contains(pending)).for_each(Pending::log);
-        let settings =
-            |list: &[Pending]| list.iter().map(|p| p.setting.clone()).collect::<Vec<_>>();
-        let (before, now) = (settings(&before), settings(&now));
-        for setting in before.into_iter().filter(|setting| !now.contains(setting)) {
+        for Pending { setting, .. } in
+            before.iter().filter(|old| now.iter().all(|it| it.setting != old.setting))
+        {
             tracing::info!(setting, "setting is in effect");
         }
     }

@@ -3,17 +3,13 @@
 use std::{path::PathBuf, sync::Arc};
 
 use tokio::sync::watch;
-use weft_model::{
-    Container,
-    object::{Endpoint, Wanted},
-    spec::NetworkMode,
-};
+use weft_model::{Container, object::Wanted, spec::NetworkMode};
 use weft_worker_runtime::{Error, failpoint};
 
-use super::LocalEngine;
 use super::files::{Texts, Written};
 use super::live::{ContainerHandle, StopOptions};
 use super::make::{self, runtime_id};
+use super::{LocalEngine, leases::on_cluster};
 use crate::containers::driver::{Abort, Launch, Owner, Verdict};
 use crate::{
     cluster::LeaderRequest, containers::health::Health, host::resolv_conf::HostConf,
@@ -107,7 +103,7 @@ impl Owner for Run {
     }
 
     async fn addresses(&mut self) -> Result<u64, Abort> {
-        if self.container.endpoints.iter().any(Endpoint::is_on_cluster_network) {
+        if on_cluster(&self.container).next().is_some() {
             self.local.wait_for_addresses(&self.container).await.map_err(Abort::failed)?;
         }
         Ok(self.local.state().revision())
@@ -136,9 +132,7 @@ impl Owner for Run {
         if local.way_out(container.id).is_some() {
             self.publish().await?;
         }
-        for endpoint in
-            container.endpoints.iter().filter(|endpoint| endpoint.is_on_cluster_network())
-        {
+        for endpoint in on_cluster(container) {
             let confirmed = local.backend.ask(&LeaderRequest::Ready(endpoint.attachment)).await;
             confirmed.map_err(|status| Abort::failed(status.message()))?;
         }

@@ -105,8 +105,7 @@ impl LocalStore {
         choose: impl FnOnce(&State) -> Result<Vec<Command>, Rejected> + Send + 'static,
     ) -> Result<Applied, ProposeError> {
         let (tell, mut told) = oneshot::channel();
-        let waiting = Waiting { request: None, choose: Box::new(choose), tell };
-        lock(&self.inner.waiting).push(waiting);
+        lock(&self.inner.waiting).push(Waiting { request: None, choose: Box::new(choose), tell });
         self.inner.write();
         told.try_recv().map_err(|_| ProposeError::Ending)?
     }
@@ -125,8 +124,7 @@ impl Inner {
         let mut state = State::clone(&self.state.borrow());
         let (mut entries, mut answers) = (Vec::new(), Vec::new());
         for Waiting { request, choose, tell } in waiting {
-            let answer = decide(&mut state, request, choose);
-            let answer = answer.map(|(applied, entry)| {
+            let answer = decide(&mut state, request, choose).map(|(applied, entry)| {
                 entries.extend(entry);
                 applied
             });
@@ -183,7 +181,6 @@ fn decide(
 }
 
 /// Converts a time of the node's clock. The state never lets time go backwards.
-pub(super) fn time(at: SystemTime) -> Time {
-    let since = at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    Time(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+pub(crate) fn time(at: SystemTime) -> Time {
+    Time::default() + at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default()
 }

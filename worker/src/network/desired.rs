@@ -118,27 +118,18 @@ impl<'a> AssignmentIndex<'a> {
             match (key, item) {
                 (Key::Cluster, Item::Cluster(item)) => indexed.cluster = Some(item),
                 (Key::Node, Item::Node(item)) => indexed.node = Some(item),
-                (Key::Network(id), Item::Network(item)) => {
-                    indexed.networks.insert(*id, item);
-                }
-                (Key::Peer(id), Item::Peer(item)) => {
-                    indexed.peers.insert(*id, item);
-                }
+                (Key::Network(id), Item::Network(item)) => _ = indexed.networks.insert(*id, item),
+                (Key::Peer(id), Item::Peer(item)) => _ = indexed.peers.insert(*id, item),
                 (Key::Endpoint(id), Item::Endpoint(item)) => {
                     indexed.endpoints.insert(*id, item);
                     if let (Some(service), Visibility::Shown) = (item.service, item.visible) {
-                        indexed
-                            .visible
-                            .entry((service, item.network))
-                            .or_default()
-                            .extend(&item.addresses);
+                        let visible = indexed.visible.entry((service, item.network)).or_default();
+                        visible.extend(&item.addresses);
                     }
                 }
-                (Key::Task(id), Item::Task(item)) => {
-                    indexed.tasks.insert(*id, item);
-                }
+                (Key::Task(id), Item::Task(item)) => _ = indexed.tasks.insert(*id, item),
                 (Key::External(id), Item::External(item)) => {
-                    indexed.externals.insert(*id, item);
+                    _ = indexed.externals.insert(*id, item)
                 }
                 (
                     Key::Cluster

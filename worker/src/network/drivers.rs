@@ -22,7 +22,7 @@ use std::{
 };
 
 use tokio::{
-    sync::{Notify, watch},
+    sync::{Notify, OwnedMutexGuard, watch},
     task::JoinSet,
     time::Instant,
 };
@@ -57,11 +57,6 @@ struct Line {
 }
 
 impl Line {
-    /// Fails if a call has stayed without a reply since `queued`.
-    fn check(&self, queued: Instant) -> Result<(), Error> {
-        self.silent.clone().filter(|(at, _)| *at > queued).map_or(Ok(()), |(_, error)| Err(error))
-    }
-
     fn note(&mut self, result: Result<(), Error>) -> Result<(), Error> {
         if let Err(error @ Error::NoReply { .. }) = &result {
             self.silent = Some((Instant::now(), error.clone()));
@@ -91,15 +86,9 @@ impl NetworkDrivers {
         own: Option<watch::Receiver<Arc<State>>>,
         assigned: watch::Receiver<Assigned>,
     ) -> Arc<Self> {
-        let drivers = Arc::new(Self {
-            plugins,
-            own,
-            assigned,
-            records: Mutex::new(Records::open(state_dir)),
-            lines: PerPlugin::default(),
-            used: Notify::new(),
-            replayed: PerPlugin::default(),
-        });
+        let records = Mutex::new(Records::open(state_dir));
+        let (lines, used, replayed) = Default::default();
+        let drivers = Arc::new(Self { plugins, own, assigned, records, lines, used, replayed });
         let weak = Arc::downgrade(&drivers);
         drivers.plugins.add_users(move || weak.upgrade().map(|it| it.users()).unwrap_or_default());
         drivers
@@ -150,11 +139,16 @@ impl NetworkDrivers {
         }
     }
 
+    /// Waits for the turn at a driver. Fails if a call has stayed without a reply meanwhile.
+    async fn line(&self, name: &str) -> Result<OwnedMutexGuard<Line>, Error> {
+        let queued = Instant::now();
+        let line = self.lines.of(name).lock_owned().await;
+        line.silent.clone().filter(|(at, _)| *at > queued).map_or(Ok(line), |(_, error)| Err(error))
+    }
+
     /// Removes the unused endpoints and networks of a driver now. [`Self::run`] repeats what fails.
     async fn settle(&self, name: &str) {
-        let (queued, line) = (Instant::now(), self.lines.of(name));
-        let mut line = line.lock().await;
-        if line.check(queued).is_ok()
+        if let Ok(mut line) = self.line(name).await
             && let Err(error) = self.tidy(name, &mut line).await
         {
             tracing::warn!(%error, "failed to notify a network driver, trying again later");

@@ -7,7 +7,7 @@ use tonic::Status;
 use weft_model::NodeId;
 use weft_overlay::{
     Reconciler,
-    wireguard::{self, PeerStatus, Reason},
+    wireguard::{PeerStatus, Reason},
 };
 use weft_proto::v1::{NodeLinksResponse, TunnelPeer};
 
@@ -35,16 +35,12 @@ impl Links {
         let looked = self.kernel.tunnel_status(tunnel).await;
         let looked = looked.map_err(|error| Status::unavailable(error.to_string()))?;
         let status = looked.map_err(|error| Status::unavailable(error.to_string()))?;
-        Ok(to_wire(&indexed, &status))
+        let peers = indexed.peers.iter().map(|(id, item)| {
+            let seen = status.peers.get(&item.number).cloned().unwrap_or_default();
+            peer(*id, &item.hostname, &seen)
+        });
+        Ok(NodeLinksResponse { peers: peers.collect(), drops: drops(&status.drops) })
     }
-}
-
-fn to_wire(indexed: &AssignmentIndex<'_>, status: &wireguard::Status) -> NodeLinksResponse {
-    let peers = indexed.peers.iter().map(|(id, item)| {
-        let seen = status.peers.get(&item.number).cloned().unwrap_or_default();
-        peer(*id, &item.hostname, &seen)
-    });
-    NodeLinksResponse { peers: peers.collect(), drops: drops(&status.drops) }
 }
 
 fn peer(id: NodeId, hostname: &str, seen: &PeerStatus) -> TunnelPeer {

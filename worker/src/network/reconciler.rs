@@ -6,7 +6,8 @@
 
 use std::{collections::BTreeMap, net::Ipv4Addr, sync::Arc, time::Duration};
 
-use tokio::{sync::watch, task::JoinHandle};
+use tokio::sync::watch;
+use tokio_util::task::AbortOnDropHandle;
 use weft_dns::{Server, files::Overrides};
 use weft_model::{State, object::Holder};
 
@@ -39,15 +40,10 @@ pub struct SandboxConfig {
 /// Handle of the loop. Dropping it ends the loop without any change to the kernel.
 #[derive(Debug)]
 pub struct DataplaneReconciler {
+    /// Dropped first, so that the loop ends before its inputs do.
+    _task: AbortOnDropHandle<()>,
     sandboxes: watch::Sender<BTreeMap<Holder, SandboxConfig>>,
     status: watch::Receiver<ReconcileStatus>,
-    task: JoinHandle<()>,
-}
-
-impl Drop for DataplaneReconciler {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
 }
 
 /// This node's own networks and containers, as input for the loop.
@@ -75,7 +71,7 @@ impl DataplaneReconciler {
         let task = tokio::spawn(
             Loop { kernel, assigned, own, end, wanted, names, host, status_sender, repairs }.run(),
         );
-        Self { sandboxes, status, task }
+        Self { _task: AbortOnDropHandle::new(task), sandboxes, status }
     }
 
     /// Adds or changes a sandbox.
@@ -142,8 +138,7 @@ impl DataplaneReconciler {
             Ok(Err(_)) => Err("the data plane has stopped".to_owned()),
             Err(_) => {
                 let trouble = self.status.borrow().troubled.get(&holder).cloned();
-                Err(trouble
-                    .unwrap_or_else(|| "the data plane was not reconciled in time".to_owned()))
+                Err(trouble.unwrap_or_else(|| "the data plane was not reconciled in time".into()))
             }
         }
     }

@@ -271,12 +271,11 @@ impl Plugins {
     }
 
     fn ensure_unused(&self, plugin: &Installed) -> Result<(), Rejected> {
-        match self.users_of(plugin) {
-            users if users.is_empty() => Ok(()),
-            users => {
-                Err(Rejected::InUse { kind: KIND.to_owned(), name: plugin.name.clone(), users })
-            }
+        let (name, users) = (plugin.name.clone(), self.users_of(plugin));
+        if users.is_empty() {
+            return Ok(());
         }
+        Err(Rejected::InUse { kind: KIND.to_owned(), name, users })
     }
 
     pub async fn set(&self, name: &str, settings: &[String]) -> Result<(), Rejected> {
@@ -323,8 +322,6 @@ impl Plugins {
         Ok(())
     }
 
-    /// # Errors
-    /// If the plugin is disabled already, or in use and `force` is not set.
     pub async fn disable(&self, name: &str, force: bool) -> Result<(), Rejected> {
         let plugin = self.0.managed.find(name)?;
         let mut supervisor = plugin.supervisor.lock().await;
@@ -338,8 +335,6 @@ impl Plugins {
         turn_off(&plugin, record, &mut supervisor).await
     }
 
-    /// # Errors
-    /// If the plugin is enabled or in use, and `force` is not set.
     pub async fn remove(&self, name: &str, force: bool) -> Result<v1::ManagedPlugin, Rejected> {
         let managed = &self.0.managed;
         let plugin = managed.find(name)?;

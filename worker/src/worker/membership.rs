@@ -48,8 +48,7 @@ impl Worker {
 
     /// Like [`Self::join`], with another connection type.
     pub async fn join_by(&self, dial: impl Dial, membership: Membership) {
-        self.session_status
-            .send_modify(|session_status| session_status.managers = membership.managers.clone());
+        self.session_status.send_modify(|status| status.managers = membership.managers.clone());
         let kept = self.assigned.borrow().1.clone();
         self.keys.begin(&kept);
         let session = Session {
@@ -133,31 +132,29 @@ impl Worker {
 
     /// Sets whether this node is a locked manager. Its containers keep running.
     pub fn set_locked(&self, locked: bool) {
-        self.session_status.send_modify(|session_status| session_status.locked = locked);
+        self.session_status.send_modify(|status| status.locked = locked);
     }
 
     /// Records that a manager reported outside of a session that this node is not a member.
     pub fn was_removed(&self) {
-        self.session_status.send_modify(|session_status| session_status.removed = true);
+        self.session_status.send_modify(|status| status.removed = true);
     }
 
     /// Adds addresses at which to look for managers.
     pub fn follow(&self, managers: Vec<SocketAddr>) {
-        self.session_status.send_if_modified(|session_status| {
-            let new: Vec<_> = managers
-                .into_iter()
-                .filter(|manager| !session_status.managers.contains(manager))
-                .collect();
+        self.session_status.send_if_modified(|status| {
+            let new: Vec<_> =
+                managers.into_iter().filter(|manager| !status.managers.contains(manager)).collect();
             let changed = !new.is_empty();
-            session_status.managers.extend(new);
+            status.managers.extend(new);
             changed
         });
     }
 
     /// Updates the address of this node's own manager.
     pub fn manager_moved(&self, former: SocketAddr, address: SocketAddr) {
-        self.session_status.send_modify(|session_status| {
-            let own = session_status.managers.iter_mut().filter(|manager| **manager == former);
+        self.session_status.send_modify(|status| {
+            let own = status.managers.iter_mut().filter(|manager| **manager == former);
             own.for_each(|manager| *manager = address);
         });
     }
@@ -181,15 +178,15 @@ impl Worker {
 
     /// Records that another host uses this node's identity.
     pub fn is_a_copy(&self, reason: &str) {
-        self.session_status.send_if_modified(|session_status| {
-            let news = !session_status.copy;
+        self.session_status.send_if_modified(|status| {
+            let news = !status.copy;
             if news {
                 tracing::error!(
                     reason,
                     hint = COPY_HINT,
                     "this host has a copy of another node's state directory"
                 );
-                (session_status.copy, session_status.error) = (true, reason.to_owned());
+                (status.copy, status.error) = (true, reason.to_owned());
             }
             news
         });
@@ -213,11 +210,7 @@ impl Worker {
             for _ in 0..2 {
                 let rounds = reconcile_status.borrow_and_update().rounds;
                 self.context.reconciler.resync();
-                if reconcile_status
-                    .wait_for(|reconcile_status| reconcile_status.rounds > rounds)
-                    .await
-                    .is_err()
-                {
+                if reconcile_status.wait_for(|now| now.rounds > rounds).await.is_err() {
                     return;
                 }
             }

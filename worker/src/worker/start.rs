@@ -106,12 +106,12 @@ impl Worker {
             own: worker.local.as_ref().map(|local| local.store.watch()),
             gc_threshold: config.image_gc_threshold,
         };
-        worker.running.get_mut().spawn(housekeeping.run());
-        let plugins = worker.plugins();
-        worker.running.get_mut().spawn(plugins.run());
-        let volume_drivers = worker.volume_drivers();
-        worker.running.get_mut().spawn(volume_drivers.run());
-        worker.running.get_mut().spawn(crate::host::memory::trim_heaps());
+        let (plugins, volume_drivers) = (worker.plugins(), worker.volume_drivers());
+        let running = worker.running.get_mut();
+        running.spawn(housekeeping.run());
+        running.spawn(plugins.run());
+        running.spawn(volume_drivers.run());
+        running.spawn(crate::host::memory::trim_heaps());
         Ok(worker)
     }
 
@@ -123,7 +123,8 @@ impl Worker {
         kernel: impl HostKernel,
         backend: Arc<dyn AttachmentBackend>,
     ) -> Result<Self, StartError> {
-        let wireguard = Wireguard::in_memory();
+        let wireguard =
+            Wireguard { choice: Choice::in_memory(), kernel: None, run_key: RunKey::default() };
         let images = Images::open(state_dir, images::Settings::default())?;
         let stores = (images, Plugins::default());
         Self::start_with(state_dir, runtime, kernel, |_| backend, None, wireguard, stores).await
@@ -191,7 +192,6 @@ impl Worker {
         let reconciler =
             DataplaneReconciler::start(kernel, told.clone(), of_own, keys.end(), resolver, adopted);
         let reports = Arc::new(ReportQueue::default());
-        let health = Arc::default();
         let context = Arc::new(Context {
             runtime,
             reconciler,
@@ -202,7 +202,7 @@ impl Worker {
             volume_drivers,
             plugins,
             drivers,
-            health,
+            health: Arc::default(),
             assigned: told.clone(),
         });
         let local = own.map(|own| own.into_local(Arc::clone(&context), Arc::clone(&backend)));
@@ -250,12 +250,6 @@ struct Wireguard {
     /// Source of the links' status.
     kernel: Option<Arc<Reconciler>>,
     run_key: RunKey,
-}
-
-impl Wireguard {
-    fn in_memory() -> Self {
-        Self { choice: Choice::in_memory(), kernel: None, run_key: RunKey::default() }
-    }
 }
 
 async fn choose(config: WireguardConfig, run_dir: PathBuf) -> Result<Choice, StartError> {

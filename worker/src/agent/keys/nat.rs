@@ -6,11 +6,7 @@ use std::net::IpAddr;
 /// not list the addresses.
 pub(crate) fn is_translated(seen_from: IpAddr) -> Option<bool> {
     let list = nix::ifaddrs::getifaddrs().ok()?;
-    let own = list.filter_map(|entry| {
-        let address = entry.address?;
-        let v4 = address.as_sockaddr_in().map(|v4| IpAddr::V4(v4.ip()));
-        v4.or_else(|| Some(IpAddr::V6(address.as_sockaddr_in6()?.ip())))
-    });
+    let own = list.filter_map(|entry| crate::host::facts::ip(entry.address?));
     let mut own = own.chain(seen_from.is_loopback().then_some(seen_from));
     Some(!own.any(|address| address == seen_from))
 }

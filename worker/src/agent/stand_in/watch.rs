@@ -23,6 +23,7 @@ use weft_proto::convert::status::is_not_member;
 use weft_worker_runtime::{ContainerId, Phase, saved_phase};
 
 use super::{ANSWER_WITHIN, Ending, Orders, Reporter, SOCKET, WITHDRAW_WITHIN};
+use crate::agent::report::task_report;
 
 /// Longest interval between two reports.
 const BEAT: Duration = Duration::from_secs(1);
@@ -167,16 +168,5 @@ fn end_of(task: TaskId, exit_code: Option<i32>) -> TaskReport {
         Some(code) => (TaskState::Failed, "failed", format!("task: non-zero exit ({code})")),
         None => (TaskState::Failed, "failed", "the container no longer exists".to_owned()),
     };
-    let message = message.to_owned();
-    TaskReport {
-        task,
-        state,
-        message,
-        error,
-        exit_code,
-        pid: 0,
-        released: false,
-        unhealthy: false,
-        prepared: false,
-    }
+    TaskReport { error, exit_code, ..task_report(task, state, message) }
 }

@@ -16,7 +16,9 @@ use crate::containers::driver::{Abort, ContainerDriver, Launch, Owner, RETRY, Ve
 use crate::images::{self, Prepared};
 use crate::network::desired::{AssignmentIndex, LocalSandbox};
 use crate::{
-    agent::report::ReportQueue, containers::context::Context, containers::health::Health,
+    agent::report::{ReportQueue, task_report},
+    containers::context::Context,
+    containers::health::Health,
     network::reconciler::SandboxConfig,
 };
 
@@ -253,10 +255,8 @@ impl Owner for TaskOwner<'_> {
     }
 
     fn is_wanted(&mut self) -> bool {
-        self.wanted
-            .borrow_and_update()
-            .as_ref()
-            .is_some_and(|task| task.desired == Desired::Running)
+        let wanted = self.wanted.borrow_and_update();
+        wanted.as_ref().is_some_and(|task| task.desired == Desired::Running)
     }
 
     async fn changed(&mut self) {
@@ -311,18 +311,4 @@ impl Owner for TaskOwner<'_> {
 fn report(reports: &ReportQueue, report: TaskReport) {
     tracing::info!(task = %report.task.short(), state = %report.state, error = report.error, "task changed state");
     reports.note(report);
-}
-
-fn task_report(task: TaskId, state: TaskState, message: &str) -> TaskReport {
-    TaskReport {
-        task,
-        state,
-        message: message.to_owned(),
-        error: String::new(),
-        exit_code: None,
-        pid: 0,
-        released: false,
-        unhealthy: false,
-        prepared: false,
-    }
 }

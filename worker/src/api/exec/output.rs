@@ -17,21 +17,8 @@ const REST_MAX: usize = 1 << 20;
 /// How long the kernel may take to hang up a terminal whose first process has ended.
 const HANGUP_DEADLINE: Duration = Duration::from_millis(500);
 
-/// Stream that the caller receives the output as.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Kind {
-    Stdout,
-    Stderr,
-}
-
-impl Kind {
-    fn answer(self, data: &[u8]) -> Answer {
-        answer(match self {
-            Self::Stdout => Response::Stdout(data.to_vec()),
-            Self::Stderr => Response::Stderr(data.to_vec()),
-        })
-    }
-}
+/// Makes a response of the stream that the caller receives the output as.
+pub(super) type Kind = fn(Vec<u8>) -> Response;
 
 pub(super) enum Source {
     Pipe(pipe::Receiver),
@@ -53,19 +40,15 @@ impl Source {
                 () = ended.cancelled() => break,
                 read = self.read(&mut buffer) => read,
             };
-            match read {
-                Ok(0) | Err(_) => return,
-                Ok(n) => {
-                    if answers.send(kind.answer(&buffer[..n])).await.is_err() {
-                        return;
-                    }
-                }
+            let Ok(n @ 1..) = read else { return };
+            if answers.send(answer(kind(buffer[..n].to_vec()))).await.is_err() {
+                return;
             }
         }
         let mut left = REST_MAX;
         while left > 0 {
             let n = self.rest(&mut buffer).await;
-            if n == 0 || answers.send(kind.answer(&buffer[..n])).await.is_err() {
+            if n == 0 || answers.send(answer(kind(buffer[..n].to_vec()))).await.is_err() {
                 return;
             }
             left = left.saturating_sub(n);
@@ -92,10 +75,8 @@ impl Source {
             // Reads directly, because tokio may not have noticed the last bytes yet.
             Self::Pipe(pipe) => nix::unistd::read(pipe.as_fd(), buffer).unwrap_or(0),
             Self::Terminal(pty) => {
-                match tokio::time::timeout(HANGUP_DEADLINE, pty.read(buffer)).await {
-                    Ok(Ok(n)) => n,
-                    Ok(Err(_)) | Err(_) => 0,
-                }
+                let read = tokio::time::timeout(HANGUP_DEADLINE, pty.read(buffer)).await;
+                read.map_or(0, |read| read.unwrap_or(0))
             }
         }
     }

@@ -6,27 +6,21 @@ use proptest::prelude::*;
 
 use super::*;
 
-fn one<'a>(id: &'a str, name: &'a str, task: &'a str, life: RunState, age: u64) -> Candidate<'a> {
-    Candidate {
-        id,
-        name,
-        task,
-        life,
-        created: Some(SystemTime::UNIX_EPOCH + Duration::from_secs(age)),
-    }
+fn one<'a>(id: &'a str, name: &'a str, task: &'a str, is_running: bool, age: u64) -> Candidate<'a> {
+    let created = Some(SystemTime::UNIX_EPOCH + Duration::from_secs(age));
+    Candidate { id, name, task, is_running, created }
 }
 
 fn lab() -> Vec<Candidate<'static>> {
-    use RunState::{Running, Stopped};
     vec![
-        one("aa11", "web.1.aa11", "web.1", Stopped, 1),
-        one("aa22", "web.1.aa22", "web.1", Running, 2),
-        one("bb33", "db.1.bb33", "db.1", Stopped, 3),
-        one("bb44", "db.1.bb44", "db.1", Stopped, 4),
-        one("cc55", "twin.1.cc55", "twin.1", Running, 5),
-        one("cc66", "twin.1.cc66", "twin.1", Running, 6),
-        one("dd", "cc5", "", Stopped, 7),
-        one("dd77", "dd77", "", Stopped, 8),
+        one("aa11", "web.1.aa11", "web.1", false, 1),
+        one("aa22", "web.1.aa22", "web.1", true, 2),
+        one("bb33", "db.1.bb33", "db.1", false, 3),
+        one("bb44", "db.1.bb44", "db.1", false, 4),
+        one("cc55", "twin.1.cc55", "twin.1", true, 5),
+        one("cc66", "twin.1.cc66", "twin.1", true, 6),
+        one("dd", "cc5", "", false, 7),
+        one("dd77", "dd77", "", false, 8),
     ]
 }
 
@@ -72,7 +66,7 @@ fn unknown_and_ambiguous_names_are_errors() {
 #[test]
 fn long_list_is_truncated() {
     let ids: Vec<String> = (10..40).map(|n| format!("a{n}")).collect();
-    let all: Vec<_> = ids.iter().map(|id| one(id, id, "", RunState::Stopped, 0)).collect();
+    let all: Vec<_> = ids.iter().map(|id| one(id, id, "", false, 0)).collect();
     let Err(FindError::Ambiguous { count, shown, .. }) = find("a", &all) else {
         panic!("one of 30")
     };
@@ -84,7 +78,7 @@ proptest! {
     #[test]
     fn only_matching_containers_are_found(ids in prop::collection::btree_set("[ab]{1,4}", 1..8), text in "[ab]{1,4}") {
         let ids: Vec<String> = ids.into_iter().collect();
-        let all: Vec<_> = ids.iter().map(|id| one(id, id, "", RunState::Running, 0)).collect();
+        let all: Vec<_> = ids.iter().map(|id| one(id, id, "", true, 0)).collect();
         let matching = ids.iter().filter(|id| id.starts_with(&text)).count();
         match find(&text, &all) {
             Ok(at) => prop_assert!(ids[at] == text || (ids[at].starts_with(&text) && matching == 1)),

@@ -37,10 +37,9 @@ pub async fn gather(worker: &Worker) -> Firewall {
         passages: tested.unwrap_or_default(),
         untested,
         translated,
-        untried: Vec::new(),
-        uncallable: None,
         filters_relayed_ipv6,
         status,
+        ..Firewall::default()
     }
 }
 

@@ -2,12 +2,12 @@
 
 use std::net::IpAddr;
 
-use nix::ifaddrs::{InterfaceAddress, getifaddrs};
+use nix::ifaddrs::getifaddrs;
 use weft_model::assignments::NetworkItem;
 use weft_overlay::mtu;
 
 use super::Finding;
-use crate::{Worker, network::desired::AssignmentIndex};
+use crate::{Worker, host::facts, network::desired::AssignmentIndex};
 
 /// Networks whose largest packets leave this node in fragments.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,12 +68,8 @@ pub(super) fn gather(worker: &Worker) -> Option<Fragments> {
 }
 
 fn device_with(address: IpAddr) -> Option<String> {
-    let has = |entry: &InterfaceAddress| {
-        let Some(found) = entry.address else { return false };
-        let v4 = found.as_sockaddr_in().map(|it| IpAddr::from(it.ip()));
-        v4.or(found.as_sockaddr_in6().map(|it| it.ip().into())) == Some(address)
-    };
-    getifaddrs().ok()?.find(has).map(|entry| entry.interface_name)
+    let found = getifaddrs().ok()?.find(|entry| entry.address.and_then(facts::ip) == Some(address));
+    found.map(|entry| entry.interface_name)
 }
 
 pub(super) fn finding(fragments: &Fragments) -> Finding {

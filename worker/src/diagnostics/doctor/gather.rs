@@ -9,7 +9,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use weft_model::{Assignments, Desired, Task, TaskState, Time};
+use weft_model::{Assignments, Desired, Task, TaskState, object::Holder};
 use weft_overlay::kernel::checkup::checkup;
 use weft_overlay::kernel::forwarding::{self, Forwarding};
 
@@ -19,7 +19,7 @@ use super::facts::{
 use super::{ping, platform::Platform};
 use crate::{
     diagnostics::metrics::DiskSpace, host::facts as machine, host::resolv_conf::HostConf,
-    network::desired::AssignmentIndex, worker::Worker,
+    local::store::time, network::desired::AssignmentIndex, worker::Worker,
 };
 
 /// Maximum age of a failure that is reported.
@@ -189,8 +189,7 @@ pub fn daemon(worker: &Worker) -> facts::Daemon {
     let reconcile_status = worker.dataplane_status().borrow().clone();
     let (_, assignments) = worker.assigned().borrow().clone();
     let indexed = AssignmentIndex::new(&assignments);
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    let now = Time::default() + now;
+    let now = time(SystemTime::now());
     let local = worker.local().map(|local| local.state());
     let own = local.iter().flat_map(|state| state.containers()).filter_map(|container| {
         let last = container.last.as_ref()?;
@@ -206,14 +205,14 @@ pub fn daemon(worker: &Worker) -> facts::Daemon {
     let mut failed: Vec<_> = own.collect();
     failed.sort_by_key(|failed| failed.ago);
     let name_of = |holder| match holder {
-        weft_model::object::Holder::Task(id) => {
+        Holder::Task(id) => {
             indexed.tasks.get(&id).map_or_else(|| id.to_string(), |task| task.name())
         }
-        weft_model::object::Holder::Container(id) => {
-            let found = local.as_ref().and_then(|state| state.container(id).cloned());
+        Holder::Container(id) => {
+            let found = local.as_ref().and_then(|state| state.container(id));
             found.map_or_else(|| id.to_string(), |container| container.spec.name.clone())
         }
-        weft_model::object::Holder::External(id) => id.to_string(),
+        Holder::External(id) => id.to_string(),
     };
     facts::Daemon {
         errors: reconcile_status.errors.clone(),
@@ -225,21 +224,17 @@ pub fn daemon(worker: &Worker) -> facts::Daemon {
             .map(|(holder, why)| (name_of(*holder), why.clone()))
             .collect(),
         failed,
-        services: Vec::new(),
         pending: worker.local().map(|local| local.pending()).unwrap_or_default(),
         lost: worker.lost(),
-        firewall: super::facts::Firewall::default(),
-        resolvers: Vec::new(),
-        member: None,
         locked: worker.session_status().borrow().locked,
+        ..facts::Daemon::default()
     }
 }
 
 /// Returns the tasks of this node that failed recently, newest first.
 pub fn failed_tasks(worker: &Worker) -> Vec<Task> {
     let (_, assignments) = worker.assigned().borrow().clone();
-    let now = Time::default()
-        + SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    let now = time(SystemTime::now());
     let is_recent = |task: &Task| {
         matches!(task.status.state, TaskState::Failed | TaskState::Rejected)
             && task.desired != Desired::Remove
@@ -291,9 +286,8 @@ pub fn others(worker: &Worker) -> (Vec<IpAddr>, Names) {
     let (_, assignments) = worker.assigned().borrow().clone();
     let indexed = AssignmentIndex::new(&assignments);
     let own = indexed.node.map(|node| node.data_path);
-    let members = indexed.cluster.map(|cluster| cluster.members.clone()).unwrap_or_default();
     let names = indexed.peers.values().map(|peer| (peer.endpoint, peer.hostname.clone()));
-    (members.into_iter().filter(|member| Some(*member) != own).collect(), names.collect())
+    (indexed.members().into_iter().filter(|member| Some(*member) != own).collect(), names.collect())
 }
 
 /// Pings other nodes, also with packets of `size` bytes. Blocks for some seconds if any do not

@@ -52,11 +52,7 @@ fn rights(host: &Host) -> Finding {
 }
 
 fn kernel_has(host: &Host, kernel: &Checkup) -> Vec<Finding> {
-    let mut findings: Vec<_> = kernel
-        .missing
-        .iter()
-        .map(|(feature, error)| missing(*feature, &error.to_string()))
-        .collect();
+    let mut findings: Vec<_> = kernel.missing.iter().map(missing).collect();
     if findings.is_empty() {
         findings.push(Finding::ok("kernel", "bridge, veth, vxlan, nftables, conntrack"));
     }
@@ -69,14 +65,14 @@ fn kernel_has(host: &Host, kernel: &Checkup) -> Vec<Finding> {
     findings
 }
 
-fn missing(feature: Feature, why: &str) -> Finding {
+fn missing((feature, why): (&Feature, &impl ToString)) -> Finding {
     let fix = match feature {
         Feature::Bridge => "modprobe bridge",
         Feature::Veth => "modprobe veth",
         Feature::Vxlan => "modprobe vxlan",
         Feature::Nftables => "modprobe -a nf_tables nf_conntrack nf_nat",
     };
-    Finding::problem("kernel", format!("{} is not available", feature.word()), why, fix)
+    Finding::problem("kernel", format!("{} is not available", feature.word()), why.to_string(), fix)
 }
 
 /// Checks Weft's tables. A running daemon restores them at once, so any missing one escaped its
@@ -188,23 +184,16 @@ fn directory(directory: &Directory) -> Finding {
             format!("chmod 700 {path}"),
         );
     }
-    match room {
-        Some(room) if room.free < *needed => Finding::problem(
-            "directories",
-            format!("{purpose} directory {path} has {} free", size(room.free)),
-            format!("at least {} are required", size(*needed)),
-            format!("df -h {path}; du -xh --max-depth 2 {path} | sort -h | tail"),
-        ),
-        Some(room) if room.free < *needed * LITTLE => Finding::warning(
-            "directories",
-            format!("{purpose} directory {path} has {} free", size(room.free)),
-            format!("below {}, writes fail", size(*needed)),
-            format!("df -h {path}; du -xh --max-depth 2 {path} | sort -h | tail"),
-        ),
-        Some(room) => {
-            Finding::ok("directories", format!("{purpose} {path}: {} free", size(room.free)))
-        }
-        None => Finding::ok("directories", format!("{purpose} {path}")),
+    let Some(room) = room else { return Finding::ok("directories", format!("{purpose} {path}")) };
+    let (free, least) = (size(room.free), size(*needed));
+    let text = format!("{purpose} directory {path} has {free} free");
+    let fix = format!("df -h {path}; du -xh --max-depth 2 {path} | sort -h | tail");
+    if room.free < *needed {
+        Finding::problem("directories", text, format!("at least {least} are required"), fix)
+    } else if room.free < *needed * LITTLE {
+        Finding::warning("directories", text, format!("below {least}, writes fail"), fix)
+    } else {
+        Finding::ok("directories", format!("{purpose} {path}: {free} free"))
     }
 }
 

@@ -9,7 +9,7 @@ use weft_proto::convert::status::{COPY_HINT, LOCKED};
 
 use super::{
     Finding, closed,
-    facts::{Called, Daemon, Failed, Member, Session, Unanswered},
+    facts::{Called, Daemon, Failed, Session, Unanswered},
     offload, span,
 };
 use links::{links, paths};
@@ -51,7 +51,7 @@ pub(super) fn examine(daemon: &Daemon) -> Vec<Finding> {
     let has_others = !member.paths.is_empty();
     findings.extend(member.offloading.iter().filter(|_| has_others).map(|it| offload::finding(it)));
     findings.extend(links(member));
-    findings.extend(overlaps(member));
+    findings.extend(member.overlaps.iter().map(overlap));
     findings.extend(member.gone.iter().map(gone));
     findings
 }
@@ -163,21 +163,15 @@ fn clocks(managers: &[Called]) -> Vec<Finding> {
     let silent = others().filter_map(|manager| {
         let address = manager.address;
         let text = format!("manager {address} does not respond");
-        let why = match manager.clock.as_ref().err()? {
-            Unanswered::Clock(why) => {
-                return Some(Finding::problem(
-                    "clock",
-                    text,
-                    why,
-                    "on both: timedatectl set-ntp true",
-                ));
-            }
-            Unanswered::Other(why) => why,
-        };
         let (ip, port) = (address.ip(), address.port());
         let fix =
             format!("on that node: systemctl status weft; from this node: nc -vz {ip} {port}");
-        Some(Finding::problem("managers", text, why, fix))
+        Some(match manager.clock.as_ref().err()? {
+            Unanswered::Clock(why) => {
+                Finding::problem("clock", text, why, "on both: timedatectl set-ntp true")
+            }
+            Unanswered::Other(why) => Finding::problem("managers", text, why, fix),
+        })
     });
     let wrong = others().filter_map(|manager| {
         let ahead = *manager.clock.as_ref().ok()?;
@@ -196,20 +190,13 @@ fn clocks(managers: &[Called]) -> Vec<Finding> {
         })
     });
     let findings: Vec<_> = silent.chain(wrong).collect();
-    let answered = others().filter(|manager| manager.clock.is_ok()).count();
-    match (findings.is_empty(), answered) {
-        (true, 0) => vec![Finding::ok("managers", "there are no other managers")],
-        (true, 1) => {
-            vec![Finding::ok("managers", "the other manager responds, and the clocks agree")]
-        }
-        (true, _) => {
-            vec![Finding::ok(
-                "managers",
-                format!("{answered} other managers respond, and the clocks agree"),
-            )]
-        }
-        (false, _) => findings,
-    }
+    let text = match others().filter(|manager| manager.clock.is_ok()).count() {
+        _ if !findings.is_empty() => return findings,
+        0 => "there are no other managers".to_owned(),
+        1 => "the other manager responds, and the clocks agree".to_owned(),
+        count => format!("{count} other managers respond, and the clocks agree"),
+    };
+    vec![Finding::ok("managers", text)]
 }
 
 fn certificate(left: i64, life: Duration) -> Finding {
@@ -234,14 +221,13 @@ fn certificate(left: i64, life: Duration) -> Finding {
     Finding::ok("certificate", format!("valid for {}", span(left)))
 }
 
-fn overlaps(member: &Member) -> Vec<Finding> {
-    let findings = member.overlaps.iter().map(|(network, subnet, whose)| {
-        Finding::problem(
-            "routes",
-            format!("network {network} ({subnet}) overlaps {whose}"),
-            "packets for these addresses may go to the wrong destination",
-            format!("weft network create --subnet OTHER NAME, move its services there, and weft network rm {network}"),
-        )
-    });
-    findings.collect()
+fn overlap((network, subnet, whose): &(String, ipnet::IpNet, String)) -> Finding {
+    Finding::problem(
+        "routes",
+        format!("network {network} ({subnet}) overlaps {whose}"),
+        "packets for these addresses may go to the wrong destination",
+        format!(
+            "weft network create --subnet OTHER NAME, move its services there, and weft network rm {network}"
+        ),
+    )
 }

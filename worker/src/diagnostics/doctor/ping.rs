@@ -7,11 +7,13 @@ use std::{
     collections::BTreeMap,
     io,
     net::{IpAddr, SocketAddr},
-    os::fd::{AsRawFd, FromRawFd, OwnedFd},
+    os::fd::{AsFd as _, AsRawFd},
     time::{Duration, Instant},
 };
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::socket::{SockaddrStorage, recvfrom};
+use socket2::{Domain, Protocol, Socket, Type};
 
 /// Length of the ICMP echo header (RFC 792, RFC 4443 section 4.1).
 const HEADER: usize = 8;
@@ -73,17 +75,11 @@ fn ask(addresses: &[IpAddr], v6: bool, size: u32) -> io::Result<Vec<IpAddr>> {
     let id = rand::random::<u16>();
     for (number, to) in (0u16..).zip(addresses) {
         // A packet that the host itself blocks counts as unanswered.
-        let _ = send(&socket, *to, &packet(v6, id, number, size));
+        let _ = socket.send_to(&packet(v6, id, number, size), &SocketAddr::new(*to, 0).into());
     }
     let until = Instant::now() + WAIT;
     let mut answered = Vec::new();
-    while answered.len() < addresses.len() {
-        let left = until.saturating_duration_since(Instant::now());
-        let timeout = PollTimeout::try_from(left).unwrap_or(PollTimeout::ZERO);
-        let mut fds = [PollFd::new(std::os::fd::AsFd::as_fd(&socket), PollFlags::POLLIN)];
-        if poll(&mut fds, timeout)? == 0 {
-            break;
-        }
+    while answered.len() < addresses.len() && is_readable(&socket, until)? {
         let Ok((from, bytes)) = receive(&socket) else { continue };
         let message = if raw && !v6 { after_ipv4(&bytes) } else { &bytes[..] };
         let number = reply(message, v6, raw.then_some(id));
@@ -138,26 +134,13 @@ pub(super) fn after_ipv4(bytes: &[u8]) -> &[u8] {
 }
 
 /// Opens a socket and returns whether it is raw.
-fn open(v6: bool) -> io::Result<(OwnedFd, bool)> {
-    let (family, protocol) = if v6 {
-        (libc::AF_INET6, libc::IPPROTO_ICMPV6)
-    } else {
-        (libc::AF_INET, libc::IPPROTO_ICMP)
-    };
-    let one = |kind: libc::c_int| {
-        // SAFETY: socket(2) takes numbers only.
-        let fd = unsafe {
-            libc::socket(family, kind | libc::SOCK_CLOEXEC | libc::SOCK_NONBLOCK, protocol)
-        };
-        if fd < 0 {
-            return Err(io::Error::last_os_error());
-        }
-        // SAFETY: the descriptor is new, and nothing else owns it.
-        Ok(unsafe { OwnedFd::from_raw_fd(fd) })
-    };
-    let (socket, raw) = match one(libc::SOCK_DGRAM) {
+fn open(v6: bool) -> io::Result<(Socket, bool)> {
+    let (family, protocol) =
+        if v6 { (Domain::IPV6, Protocol::ICMPV6) } else { (Domain::IPV4, Protocol::ICMPV4) };
+    let one = |kind: Type| Socket::new(family, kind.nonblocking(), Some(protocol));
+    let (socket, raw) = match one(Type::DGRAM) {
         Ok(socket) => (socket, false),
-        Err(_) => (one(libc::SOCK_RAW)?, true),
+        Err(_) => (one(Type::RAW)?, true),
     };
     forbid_fragmentation(&socket, v6)?;
     Ok((socket, raw))
@@ -177,22 +160,18 @@ pub(super) fn forbid_fragmentation(socket: &impl AsRawFd, v6: bool) -> io::Resul
     if set < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }
 
-fn send(socket: &OwnedFd, to: IpAddr, bytes: &[u8]) -> nix::Result<usize> {
-    let to = nix::sys::socket::SockaddrStorage::from(SocketAddr::new(to, 0));
-    nix::sys::socket::sendto(socket.as_raw_fd(), bytes, &to, nix::sys::socket::MsgFlags::empty())
+/// Waits for a packet, and returns whether one has come in time.
+pub(super) fn is_readable(socket: &Socket, until: Instant) -> io::Result<bool> {
+    let left = until.saturating_duration_since(Instant::now());
+    let timeout = PollTimeout::try_from(left).unwrap_or(PollTimeout::ZERO);
+    Ok(poll(&mut [PollFd::new(socket.as_fd(), PollFlags::POLLIN)], timeout)? != 0)
 }
 
-pub(super) fn receive(socket: &OwnedFd) -> io::Result<(IpAddr, Vec<u8>)> {
+pub(super) fn receive(socket: &Socket) -> io::Result<(IpAddr, Vec<u8>)> {
     let mut bytes = vec![0; usize::from(u16::MAX)];
-    let (length, from) = nix::sys::socket::recvfrom::<nix::sys::socket::SockaddrStorage>(
-        socket.as_raw_fd(),
-        &mut bytes,
-    )?;
+    let (length, from) = recvfrom::<SockaddrStorage>(socket.as_raw_fd(), &mut bytes)?;
     bytes.truncate(length);
-    let from = from.ok_or(io::ErrorKind::InvalidData)?;
-    let v4 = from.as_sockaddr_in().map(|from| IpAddr::V4(from.ip()));
-    let v6 = || from.as_sockaddr_in6().map(|from| IpAddr::V6(from.ip()));
-    Ok((v4.or_else(v6).ok_or(io::ErrorKind::InvalidData)?, bytes))
+    Ok((from.and_then(crate::host::facts::ip).ok_or(io::ErrorKind::InvalidData)?, bytes))
 }
 
 #[cfg(test)]

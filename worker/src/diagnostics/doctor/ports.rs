@@ -131,7 +131,7 @@ impl Plan {
         let answer = others.await;
         ended.store(true, Ordering::Relaxed);
         match here.await {
-            Ok(Ok(arrived)) => self.results(&answer.nodes, &arrived),
+            Ok(Ok(arrived)) => self.results(&answer.nodes, arrived),
             Ok(Err(error)) => {
                 tracing::debug!(%error, "failed to probe the data path");
                 Vec::new()
@@ -140,8 +140,8 @@ impl Plan {
         }
     }
 
-    fn results(&self, answered: &[ProbedNode], arrived: &BTreeSet<(IpAddr, Packet)>) -> Vec<Port> {
-        let filters = Filters::read(self.zones.clone());
+    fn results(&self, answered: &[ProbedNode], packets: BTreeSet<(IpAddr, Packet)>) -> Vec<Port> {
+        let arrivals = Arrivals { packets, chains: input_chains(), zones: self.zones.clone() };
         let known = answered.iter().filter_map(|node| {
             let address: IpAddr = node.address.parse().ok()?;
             Some((address, node, self.nodes.get(&address)?))
@@ -157,10 +157,8 @@ impl Plan {
                 large: self.size.map(|_| found.large),
                 fix: found.fix,
             };
-            let own = needs
-                .own
-                .iter()
-                .map(|own| port(PortOwner::Own, own, found(&filters, arrived, address, *own.0)));
+            let own =
+                needs.own.iter().map(|own| port(PortOwner::Own, own, arrivals.at(address, *own.0)));
             let theirs = needs.theirs.iter().filter_map(|theirs| {
                 let number = u32::from(*theirs.0);
                 let found = node.own_ports.iter().find(|found| found.port == number)?;
@@ -169,22 +167,6 @@ impl Plan {
             own.chain(theirs).collect::<Vec<_>>()
         });
         both.collect()
-    }
-}
-
-/// Describes the packets that arrived from a node at a port of this one.
-fn found(
-    filters: &Filters,
-    arrived: &BTreeSet<(IpAddr, Packet)>,
-    from: IpAddr,
-    port: u16,
-) -> ProbedPort {
-    let came = |large| arrived.contains(&(from, Packet { port, large }));
-    ProbedPort {
-        port: port.into(),
-        small: came(false),
-        large: came(true),
-        fix: filters.opening(port, from),
     }
 }
 
@@ -209,25 +191,24 @@ pub fn answer(
     let packets = |ports: &[u16]| Packet::to(ports, size).map(|packet| (other, packet)).collect();
     let (sends, awaits) = (packets(&theirs), packets(&ours));
     let probe = Probe { token, own, size, sends, awaits };
-    let arrived = probe.run().map_err(|error| Status::internal(error.to_string()))?;
-    let filters = Filters::read(zones);
-    Ok(ours.iter().map(|port| found(&filters, &arrived, other, *port)).collect())
+    let packets = probe.run().map_err(|error| Status::internal(error.to_string()))?;
+    let arrivals = Arrivals { packets, chains: input_chains(), zones };
+    Ok(ours.iter().map(|port| arrivals.at(other, *port)).collect())
 }
 
-/// Other firewalls of this host.
-struct Filters {
+/// The packets that have arrived, and the other firewalls of this host.
+struct Arrivals {
+    packets: BTreeSet<(IpAddr, Packet)>,
     chains: Vec<Chain>,
     /// Zones of firewalld that other nodes arrive in.
     zones: BTreeSet<String>,
 }
 
-impl Filters {
-    fn read(zones: BTreeSet<String>) -> Self {
-        Self { chains: input_chains(), zones }
-    }
-
-    /// Returns a command that opens a port for a node; empty if there is no other firewall.
-    fn opening(&self, port: u16, from: IpAddr) -> String {
-        open_ports(&self.chains, &self.zones, &[Ports::one("udp", port)], Some(from))
+impl Arrivals {
+    /// Describes the packets from a node at a port of this one, with a command that opens the port.
+    fn at(&self, from: IpAddr, port: u16) -> ProbedPort {
+        let came = |large| self.packets.contains(&(from, Packet { port, large }));
+        let fix = open_ports(&self.chains, &self.zones, &[Ports::one("udp", port)], Some(from));
+        ProbedPort { port: port.into(), small: came(false), large: came(true), fix }
     }
 }

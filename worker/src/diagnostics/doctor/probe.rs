@@ -8,12 +8,11 @@ use std::{
     collections::BTreeSet,
     io,
     net::{IpAddr, SocketAddr, UdpSocket},
-    os::fd::{AsFd as _, AsRawFd as _, FromRawFd as _, OwnedFd},
     sync::atomic::{AtomicBool, Ordering},
     time::{Duration, Instant},
 };
 
-use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use socket2::{Domain, Protocol, SockFilter, Socket, Type};
 
 use super::ping;
 
@@ -86,7 +85,7 @@ impl Probe {
         longest: Duration,
         enough: impl Fn(u32, &BTreeSet<(IpAddr, Packet)>) -> bool,
     ) -> io::Result<BTreeSet<(IpAddr, Packet)>> {
-        let listener = Listener::open(self.own.is_ipv6())?;
+        let listener = listen(self.own.is_ipv6())?;
         let sender = UdpSocket::bind(SocketAddr::new(self.own, 0))?;
         ping::forbid_fragmentation(&sender, self.own.is_ipv6())?;
         let (small, large) = (self.payload(ping::SMALL), self.size.map(|size| self.payload(size)));
@@ -101,7 +100,13 @@ impl Probe {
                 }
             }
             rounds += 1;
-            listener.receive_until(&self.token, Instant::now() + ROUND, &mut arrived)?;
+            let next = Instant::now() + ROUND;
+            while Instant::now() < next && ping::is_readable(&listener, next)? {
+                let Ok((from, bytes)) = ping::receive(&listener) else { continue };
+                let datagram =
+                    if self.own.is_ipv6() { &bytes[..] } else { ping::after_ipv4(&bytes) };
+                arrived.extend(read(datagram, &self.token).map(|packet| (from, packet)));
+            }
         }
         Ok(arrived)
     }
@@ -115,50 +120,6 @@ impl Probe {
     }
 }
 
-/// A raw socket that receives all UDP packets of a probe.
-struct Listener {
-    socket: OwnedFd,
-    v6: bool,
-}
-
-impl Listener {
-    fn open(v6: bool) -> io::Result<Self> {
-        let family = if v6 { libc::AF_INET6 } else { libc::AF_INET };
-        let kind = libc::SOCK_RAW | libc::SOCK_CLOEXEC | libc::SOCK_NONBLOCK;
-        // SAFETY: socket(2) takes numbers only.
-        let fd = unsafe { libc::socket(family, kind, libc::IPPROTO_UDP) };
-        if fd < 0 {
-            return Err(io::Error::last_os_error());
-        }
-        // SAFETY: the descriptor is new, and nothing else owns it.
-        let socket = unsafe { OwnedFd::from_raw_fd(fd) };
-        filter_probes(&socket, v6)?;
-        Ok(Self { socket, v6 })
-    }
-
-    /// Adds the packets that arrive until the given time.
-    fn receive_until(
-        &self,
-        token: &[u8; TOKEN],
-        until: Instant,
-        arrived: &mut BTreeSet<(IpAddr, Packet)>,
-    ) -> io::Result<()> {
-        loop {
-            let left = until.saturating_duration_since(Instant::now());
-            let timeout = PollTimeout::try_from(left).unwrap_or(PollTimeout::ZERO);
-            let mut fds = [PollFd::new(self.socket.as_fd(), PollFlags::POLLIN)];
-            if left.is_zero() || poll(&mut fds, timeout)? == 0 {
-                return Ok(());
-            }
-            let Ok((from, bytes)) = ping::receive(&self.socket) else { continue };
-            let datagram = if self.v6 { &bytes[..] } else { ping::after_ipv4(&bytes) };
-            if let Some(packet) = read(datagram, token) {
-                arrived.insert((from, packet));
-            }
-        }
-    }
-}
-
 /// Parses a datagram of this probe, including the UDP header.
 fn read(datagram: &[u8], token: &[u8; TOKEN]) -> Option<Packet> {
     let port = u16::from_be_bytes(datagram.get(2..4)?.try_into().ok()?);
@@ -168,42 +129,27 @@ fn read(datagram: &[u8], token: &[u8; TOKEN]) -> Option<Packet> {
     rest.starts_with(token).then_some(Packet { port, large })
 }
 
-/// Installs a filter that copies only probes to the socket, since a host may receive a million
-/// packets per second.
-fn filter_probes(socket: &OwnedFd, v6: bool) -> io::Result<()> {
-    let step = |code: u32, jt: u8, jf: u8, k: u32| libc::sock_filter {
-        // Codes of classic BPF have 16 bits.
-        code: code as u16,
-        jt,
-        jf,
-        k,
-    };
+/// Opens a raw socket for UDP. Its filter copies only probes to it, since a host may receive a
+/// million packets per second.
+fn listen(v6: bool) -> io::Result<Socket> {
+    let family = if v6 { Domain::IPV6 } else { Domain::IPV4 };
+    let socket = Socket::new(family, Type::RAW.nonblocking(), Some(Protocol::UDP))?;
+    // Codes of classic BPF have 16 bits.
+    let step = |code: u32, jt, jf, k| SockFilter::new(code as u16, jt, jf, k);
     let magic = (UDP + NO_VXLAN.len()) as u32;
     // X is the length of the IPv4 header; IPv6 sockets receive none.
     let header = match v6 {
         false => step(libc::BPF_LDX | libc::BPF_B | libc::BPF_MSH, 0, 0, 0),
         true => step(libc::BPF_LDX | libc::BPF_W | libc::BPF_IMM, 0, 0, 0),
     };
-    let mut program = [
+    socket.attach_filter(&[
         header,
         step(libc::BPF_LD | libc::BPF_W | libc::BPF_IND, 0, 0, magic),
         step(libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K, 0, 1, u32::from_be_bytes(MAGIC)),
         step(libc::BPF_RET | libc::BPF_K, 0, 0, u32::MAX),
         step(libc::BPF_RET | libc::BPF_K, 0, 0, 0),
-    ];
-    let filter = libc::sock_fprog { len: program.len() as u16, filter: program.as_mut_ptr() };
-    let length = size_of::<libc::sock_fprog>() as libc::socklen_t;
-    // SAFETY: the pointer is to a program of that length, which outlives the call; the kernel copies it.
-    let set = unsafe {
-        libc::setsockopt(
-            socket.as_raw_fd(),
-            libc::SOL_SOCKET,
-            libc::SO_ATTACH_FILTER,
-            (&raw const filter).cast(),
-            length,
-        )
-    };
-    if set < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
+    ])?;
+    Ok(socket)
 }
 
 #[cfg(test)]

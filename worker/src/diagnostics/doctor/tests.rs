@@ -65,23 +65,28 @@ fn healthy() -> Facts {
     let voter = |n: u8| (format!("n{n}"), format!("10.0.0.{n}:2377"), true);
     let called =
         |n: u8| Called { address: ([10, 0, 0, n], 2377).into(), own: n == 1, clock: Ok(0.4) };
+    let peer = TunnelPeer {
+        hostname: "n2".to_owned(),
+        endpoint: "10.0.0.9:51820".to_owned(),
+        handshake_age: Some(weft_proto::well_known::Duration { seconds: 10, nanos: 0 }),
+        sent_bytes: 100,
+        received_bytes: 100,
+        ..TunnelPeer::default()
+    };
     let member = Member {
         session: Session { manager: Some(([10, 0, 0, 2], 2377).into()), ..Session::default() },
         managers: [1, 2, 3].map(called).into(),
         certificate: Some((3600 * 20, LIFE)),
         paths: vec![path()],
         ports: vec![port(PortOwner::Own), port(PortOwner::Other)],
-        links: Some(Ok(links(|_| {}))),
+        links: Some(Ok(NodeLinksResponse { peers: vec![peer], ..NodeLinksResponse::default() })),
         asked: vec![path().address],
-        offloading: vec![],
-        gone: vec![],
-        overlaps: vec![],
-        fragments: None,
         quorum: Some(Quorum {
             leader: true,
             voters: [1, 2, 3].map(voter).into(),
             ..Quorum::default()
         }),
+        ..Member::default()
     };
     Facts { host, daemon: Some(Daemon { member: Some(member), ..Daemon::default() }) }
 }
@@ -109,17 +114,20 @@ fn port(end: PortOwner) -> Port {
     }
 }
 
-fn links(change: impl FnOnce(&mut TunnelPeer)) -> NodeLinksResponse {
-    let mut peer = TunnelPeer {
-        hostname: "n2".to_owned(),
-        endpoint: "10.0.0.9:51820".to_owned(),
-        handshake_age: Some(weft_proto::well_known::Duration { seconds: 10, nanos: 0 }),
-        sent_bytes: 100,
-        received_bytes: 100,
-        ..TunnelPeer::default()
-    };
-    change(&mut peer);
-    NodeLinksResponse { peers: vec![peer], ..NodeLinksResponse::default() }
+fn daemon(facts: &mut Facts) -> &mut Daemon {
+    facts.daemon.as_mut().unwrap()
+}
+
+fn links(facts: &mut Facts) -> &mut NodeLinksResponse {
+    member(facts).links.as_mut().unwrap().as_mut().unwrap()
+}
+
+fn peer(facts: &mut Facts) -> &mut TunnelPeer {
+    &mut links(facts).peers[0]
+}
+
+fn state_dir(facts: &mut Facts) -> &mut FoundDirectory {
+    facts.host.directories[0].found.as_mut().unwrap()
 }
 
 fn kernel(facts: &mut Facts) -> &mut Checkup {
@@ -127,7 +135,7 @@ fn kernel(facts: &mut Facts) -> &mut Checkup {
 }
 
 fn member(facts: &mut Facts) -> &mut Member {
-    facts.daemon.as_mut().unwrap().member.as_mut().unwrap()
+    daemon(facts).member.as_mut().unwrap()
 }
 
 fn quorum(facts: &mut Facts) -> &mut Quorum {
@@ -145,7 +153,7 @@ fn healthy_node_has_no_faults() {
 fn sends(facts: &mut Facts, outcome: Outcome) {
     let (bridge, source) = ("weft0".to_owned(), [172, 17, 0, 2].into());
     let passage = Passage { bridge, is_own_bridge: true, source, outcome };
-    facts.daemon.as_mut().unwrap().firewall.passages.push(passage);
+    daemon(facts).firewall.passages.push(passage);
 }
 
 #[test]
@@ -154,9 +162,8 @@ fn traffic_is_called_ok_only_after_a_packet() {
         examine(facts).iter().any(|it| (it.check, it.severity) == (check, Severity::Ok))
     };
     let mut facts = healthy();
-    member(&mut facts).links = Some(Ok(links(|peer| {
-        (peer.handshake_age, peer.sent_bytes) = (None, 0);
-    })));
+    peer(&mut facts).handshake_age = None;
+    peer(&mut facts).sent_bytes = 0;
     member(&mut facts).ports[0].small = false;
     for check in ["firewall", "resolvers", "links", "underlay"] {
         assert!(!is_ok(&facts, check), "{check}");
@@ -218,10 +225,10 @@ const TABLE: &[Row] = {
         }),
         (Warning, "firewall", "input rules of ufw say: 80/tcp", |f| {
             kernel(f).input.push(chain("ip", "filter", Syntax::Ufw));
-            f.daemon.as_mut().unwrap().firewall.translated.insert("80/tcp".to_owned());
+            daemon(f).firewall.translated.insert("80/tcp".to_owned());
         }),
         (Warning, "resolvers", "no DNS server answers: 10.0.0.53", |f| {
-            f.daemon.as_mut().unwrap().resolvers.push((([10, 0, 0, 53], 53).into(), false));
+            daemon(f).resolvers.push((([10, 0, 0, 53], 53).into(), false));
         }),
         (Warning, "underlay", "ports of node n2 were not tested", |f| member(f).ports.clear()),
         (Warning, "underlay", "ens192 is a vmxnet3", |f| {
@@ -236,31 +243,27 @@ const TABLE: &[Row] = {
                 holder: "7 (nc)".into(),
             });
         }),
-        (Problem, "directories", "belongs to user 1000", |f| {
-            f.host.directories[0].found.as_mut().unwrap().owner = 1000;
-        }),
+        (Problem, "directories", "belongs to user 1000", |f| state_dir(f).owner = 1000),
         (Problem, "directories", "accessible to other users (mode 755)", |f| {
             f.host.directories[1].found.as_mut().unwrap().mode = 0o755;
         }),
         (Problem, "directories", "has 1 MiB free", |f| {
-            f.host.directories[0].found.as_mut().unwrap().room =
-                Some(DiskSpace { free: 1 << 20, size: GIB });
+            state_dir(f).room = Some(DiskSpace { free: 1 << 20, size: GIB });
         }),
         (Warning, "directories", "has 100 MiB free", |f| {
-            f.host.directories[0].found.as_mut().unwrap().room =
-                Some(DiskSpace { free: 100 << 20, size: GIB });
+            state_dir(f).room = Some(DiskSpace { free: 100 << 20, size: GIB });
         }),
         (Warning, "directories", "does not exist", |f| f.host.directories[0].found = None),
         (Warning, "resolvers", "has no DNS server", |f| f.host.resolvers = 0),
         (Problem, "daemon", "daemon is not running", |f| f.daemon = None),
         (Problem, "data-plane", "rejected a change", |f| {
-            f.daemon.as_mut().unwrap().errors.push("link add: not permitted".into());
+            daemon(f).errors.push("link add: not permitted".into());
         }),
         (Problem, "data-plane", "container web.1 is not configured", |f| {
-            f.daemon.as_mut().unwrap().troubled.push(("web.1".into(), "no link".into()));
+            daemon(f).troubled.push(("web.1".into(), "no link".into()));
         }),
         (Problem, "tasks", "web.1 failed 5 s ago", |f| {
-            f.daemon.as_mut().unwrap().failed.push(Failed {
+            daemon(f).failed.push(Failed {
                 name: "web.1".into(),
                 error: "task: non-zero exit (1)".into(),
                 ago: Duration::from_secs(5),
@@ -332,8 +335,7 @@ const TABLE: &[Row] = {
         }),
         // The link has a recent handshake, so only ICMP is blocked.
         (Warning, "underlay", "does not respond to pings", |f| {
-            let silent = Path { answers: false, large: None, ..path() };
-            member(f).paths = vec![silent];
+            member(f).paths = vec![Path { answers: false, large: None, ..path() }];
         }),
         (
             Problem,
@@ -348,18 +350,13 @@ const TABLE: &[Row] = {
             Problem,
             "underlay",
             "packets from node n2 (10.0.0.9) do not reach UDP port 4789 of this node",
-            |f| {
-                member(f).ports[0] =
-                    Port { small: false, large: Some(false), ..port(PortOwner::Own) };
-            },
+            |f| (member(f).ports[0].small, member(f).ports[0].large) = (false, Some(false)),
         ),
         (
             Problem,
             "underlay",
             "packets from this node do not reach UDP port 4789 of node n2 (10.0.0.9)",
-            |f| {
-                member(f).ports[1] = Port { small: false, large: None, ..port(PortOwner::Other) };
-            },
+            |f| (member(f).ports[1].small, member(f).ports[1].large) = (false, None),
         ),
         (
             Problem,
@@ -369,27 +366,17 @@ const TABLE: &[Row] = {
         ),
         (Problem, "links", "do not respond", |f| member(f).links = Some(Err("gone".into()))),
         (Problem, "links", "no handshake with node n2", |f| {
-            member(f).links = Some(Ok(links(|peer| {
-                peer.handshake_age = None;
-                peer.received_bytes = 0;
-            })));
+            peer(f).handshake_age = None;
+            peer(f).received_bytes = 0;
         }),
         (Warning, "links", "the last handshake with node n2 is 10 min 0 s old", |f| {
-            member(f).links = Some(Ok(links(|peer| {
-                peer.handshake_age.as_mut().unwrap().seconds = 600;
-                peer.drops.insert("no-session".into(), 3);
-            })));
+            peer(f).handshake_age.as_mut().unwrap().seconds = 600;
+            peer(f).drops.insert("no-session".into(), 3);
         }),
         (Warning, "links", "packets of the link with node n2 were dropped", |f| {
-            member(f).links = Some(Ok(links(|peer| {
-                peer.drops.insert("spoofed-source".into(), 1);
-            })));
+            peer(f).drops.insert("spoofed-source".into(), 1);
         }),
-        (Warning, "links", "unknown senders", |f| {
-            let mut links = links(|_| {});
-            links.drops.insert("malformed".into(), 1);
-            member(f).links = Some(Ok(links));
-        }),
+        (Warning, "links", "unknown senders", |f| _ = links(f).drops.insert("malformed".into(), 1)),
         (Problem, "routes", "network shop (10.20.0.0/24) overlaps the route", |f| {
             let subnet = "10.20.0.0/24".parse().unwrap();
             member(f).overlaps.push((
@@ -437,17 +424,12 @@ fn harmless_conditions_are_not_reported() {
         },
         // An unused link has no handshake.
         |f| {
-            member(f).links = Some(Ok(links(|peer| {
-                peer.handshake_age = None;
-                (peer.sent_bytes, peer.received_bytes) = (0, 0);
-            })));
+            peer(f).handshake_age = None;
+            (peer(f).sent_bytes, peer(f).received_bytes) = (0, 0);
         },
         // An idle link drops its session.
-        |f| {
-            let old = links(|peer| peer.handshake_age.as_mut().unwrap().seconds = 600);
-            member(f).links = Some(Ok(old));
-        },
-        |f| f.daemon.as_mut().unwrap().member = None,
+        |f| peer(f).handshake_age.as_mut().unwrap().seconds = 600,
+        |f| daemon(f).member = None,
         // A single manager needs no warning.
         |f| quorum(f).voters.truncate(1),
     ];

@@ -136,10 +136,7 @@ impl From<bool> for Amount {
     }
 }
 
-/// Formats the metrics in the OpenMetrics text format.
-///
-/// # Errors
-/// Never, since writing to a string does not fail.
+/// Formats the metrics in the OpenMetrics text format. Writing to a string never fails.
 pub fn text(mut families: Vec<Family>) -> Result<String, fmt::Error> {
     let over = families.iter().filter(|family| family.series.len() > SERIES_MAX);
     let omitted: Vec<(Labels, f64)> = over

@@ -1,6 +1,6 @@
 //! Address use of networks: the node's own, and on managers those of the cluster.
 
-use weft_model::{State, object::Subnet};
+use weft_model::State;
 
 use super::family::{Family, Labels, SERIES_MAX, gauges};
 
@@ -14,20 +14,16 @@ pub fn address_use(state: &State, scope: &'static str) -> [Vec<(Labels, f64)>; 2
     let (mut used, mut usable) = (Vec::new(), Vec::new());
     for (network, subnet) in subnets.take(SERIES_MAX) {
         let found = state.address_use(network, subnet);
-        let labels = labels(&network.id.to_string(), &network.spec.name, subnet, scope);
+        let labels = vec![
+            ("network_id", network.id.to_string()),
+            ("network", network.spec.name.clone()),
+            ("subnet", subnet.cidr.to_string()),
+            ("scope", scope.to_owned()),
+        ];
         used.push((labels.clone(), (found.size - found.free().min(found.size)) as f64));
         usable.push((labels, found.size as f64));
     }
     [used, usable]
-}
-
-fn labels(id: &str, name: &str, subnet: &Subnet, scope: &str) -> Labels {
-    vec![
-        ("network_id", id.to_owned()),
-        ("network", name.to_owned()),
-        ("subnet", subnet.cidr.to_string()),
-        ("scope", scope.to_owned()),
-    ]
 }
 
 /// Returns the metrics for the node's own networks.

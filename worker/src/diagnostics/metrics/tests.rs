@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use weft_model::assignments::{Item, Key, PeerItem};
+use weft_model::Assignments;
 use weft_proto::v1::TunnelPeer;
 
 use super::*;
@@ -54,16 +54,7 @@ fn rejected_changes_are_counted_by_type() {
 #[test]
 fn link_metrics_are_labelled_by_node_and_reason() {
     let mut reading = reading();
-    let peer = PeerItem {
-        number: 2,
-        hostname: "n2".to_owned(),
-        endpoint: [10, 0, 0, 2].into(),
-        lanes: 1,
-        keys: vec![],
-    };
-    let id = weft_model::NodeId::from_bytes([2; 32]);
-    let items = [(Key::Peer(id), Item::Peer(peer))].into();
-    reading.assigned.1 = Arc::new(Assignments { revision: 7, items });
+    reading.assigned.1 = Arc::new(Assignments { revision: 7, ..Assignments::default() });
     reading.links = Some(NodeLinksResponse {
         peers: vec![TunnelPeer {
             node_id: "ab".to_owned(),

@@ -3,6 +3,7 @@
 use std::{fs, io, net::IpAddr};
 
 use nix::ifaddrs::{InterfaceAddress, getifaddrs};
+use nix::sys::socket::SockaddrStorage;
 use sha2::{Digest as _, Sha256};
 
 use super::FactError;
@@ -44,7 +45,7 @@ fn list() -> Result<Vec<InterfaceAddress>, FactError> {
 /// Returns the addresses at which other hosts can reach this one, by link.
 pub fn addresses() -> Result<Vec<(String, IpAddr)>, FactError> {
     let found = list()?.into_iter().filter_map(|entry| {
-        let address = ip(&entry)?;
+        let address = ip(entry.address?)?;
         let local = match address {
             IpAddr::V4(address) => address.is_loopback() || address.is_link_local(),
             IpAddr::V6(address) => address.is_loopback() || address.is_unicast_link_local(),
@@ -54,11 +55,10 @@ pub fn addresses() -> Result<Vec<(String, IpAddr)>, FactError> {
     Ok(found.collect())
 }
 
-fn ip(entry: &InterfaceAddress) -> Option<IpAddr> {
-    let address = entry.address?;
-    let v4 = address.as_sockaddr_in().map(|v4| IpAddr::V4(v4.ip()));
-    let v6 = address.as_sockaddr_in6().map(|v6| IpAddr::V6(v6.ip()));
-    v4.or(v6)
+/// Returns `None` for an address of another family than IPv4 and IPv6.
+pub(crate) fn ip(address: SockaddrStorage) -> Option<IpAddr> {
+    let v4 = address.as_sockaddr_in().map(|v4| v4.ip().into());
+    v4.or(address.as_sockaddr_in6().map(|v6| v6.ip().into()))
 }
 
 /// Returns an ID of this machine that differs from one with a copy of its disk: a digest of the

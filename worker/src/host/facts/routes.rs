@@ -2,13 +2,13 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::{IpAddr, Ipv4Addr, Ipv6Addr},
+    net::{Ipv4Addr, Ipv6Addr},
 };
 
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use weft_ipam::route::{covers_private_range, is_default_route, is_private};
 
-use super::{FactError, links::is_of_cluster, text};
+use super::{FactError, ip, links::is_of_cluster, text};
 use crate::host::resolv_conf::HostConf;
 
 /// Maximum number of prefixes in a report, which managers of every version accept.
@@ -61,13 +61,7 @@ pub fn used() -> Result<Used, FactError> {
 fn connected() -> BTreeSet<IpNet> {
     let addresses = nix::ifaddrs::getifaddrs().into_iter().flatten();
     let prefixes = addresses.filter_map(|entry| {
-        let (address, mask) = (entry.address?, entry.netmask?);
-        let v4 =
-            || Some((address.as_sockaddr_in()?.ip().into(), mask.as_sockaddr_in()?.ip().into()));
-        let v6 =
-            || Some((address.as_sockaddr_in6()?.ip().into(), mask.as_sockaddr_in6()?.ip().into()));
-        let (address, mask): (IpAddr, IpAddr) = v4().or_else(v6)?;
-        Some(IpNet::with_netmask(address, mask).ok()?.trunc())
+        Some(IpNet::with_netmask(ip(entry.address?)?, ip(entry.netmask?)?).ok()?.trunc())
     });
     prefixes.collect()
 }
@@ -205,7 +199,8 @@ mod tests {
         let few = all(&["10.99.0.0/24", "192.0.2.0/24"]);
         assert_eq!(reported(few.clone()), few);
         // Peers of a VPN server, customers of a provider, and public prefixes.
-        let peers = (0..5_000_u32).map(|i| IpNet::from(IpAddr::V4((0x0a08_0000 + i).into())));
+        let peers =
+            (0..5_000_u32).map(|i| IpNet::from(std::net::IpAddr::V4((0x0a08_0000 + i).into())));
         let internet = (0..5_000_u32)
             .map(|i| IpNet::V4(Ipv4Net::new_assert(Ipv4Addr::from(0x0b00_0000 + (i << 8)), 24)));
         let customers = (0..5_000_u128)

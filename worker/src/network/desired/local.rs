@@ -1,9 +1,6 @@
 //! Translation of this node's own networks and containers for the data plane and for DNS. Pure.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    net::IpAddr,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use weft_dns::{NetworkNames, dns_client::Linked, in_stack};
 use weft_model::{
@@ -91,14 +88,13 @@ impl NetworkView<'_> {
             for link in &endpoint.spec.links {
                 let Some(target) = self.own.container(link.target) else { continue };
                 let Some(there) = target.endpoint_on(network) else { continue };
-                let pairs = pairs(self.addresses(endpoint), self.addresses(there));
-                for (from, to) in pairs {
-                    openings.extend(ports(target).into_iter().map(|(port, protocol)| Opening {
-                        from,
-                        to,
-                        protocol,
-                        port,
-                    }));
+                for &from in self.addresses(endpoint) {
+                    for &to in
+                        self.addresses(there).iter().filter(|to| to.is_ipv4() == from.is_ipv4())
+                    {
+                        let opening = |(port, protocol)| Opening { from, to, protocol, port };
+                        openings.extend(ports(target).into_iter().map(opening));
+                    }
                 }
             }
         }
@@ -210,10 +206,4 @@ fn overlay_network(network: &Object, kind: Kind) -> Network {
         mtu: network.spec.mtu(),
         kind,
     }
-}
-
-fn pairs(from: &[IpAddr], to: &[IpAddr]) -> Vec<(IpAddr, IpAddr)> {
-    let same = |(a, b): &(&IpAddr, &IpAddr)| a.is_ipv4() == b.is_ipv4();
-    let all = from.iter().flat_map(|a| to.iter().map(move |b| (a, b)));
-    all.filter(same).map(|(a, b)| (*a, *b)).collect()
 }

@@ -72,14 +72,12 @@ impl ServiceTables {
         for &network in new.networks.keys() {
             if let Some(table) = self.networks.get_mut(&network) {
                 // An address may have moved to another service, so all are removed first.
-                changed
-                    .iter()
-                    .filter_map(|id| old.records(*id, network))
-                    .for_each(|it| table.remove(&it));
-                changed
-                    .iter()
-                    .filter_map(|id| new.records(*id, network))
-                    .for_each(|it| table.add(&it));
+                for it in changed.iter().filter_map(|id| old.records(*id, network)) {
+                    table.remove(&it);
+                }
+                for it in changed.iter().filter_map(|id| new.records(*id, network)) {
+                    table.add(&it);
+                }
             } else {
                 let table = self.networks.entry(network).or_default();
                 let all = services_in(&new.services).filter_map(|(id, _)| new.records(id, network));
@@ -164,7 +162,7 @@ impl Table {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use proptest::prelude::*;
     use weft_model::{
         Assignments, AttachmentId, NodeId,
@@ -173,44 +171,48 @@ mod tests {
 
     use super::*;
 
-    const NETWORK: NetworkId = NetworkId::from_bytes([1; 32]);
+    pub const VNI: u32 = 4096;
+    pub const NETWORK: NetworkId = NetworkId::from_bytes([1; 32]);
     const SERVICE: ServiceId = ServiceId::from_bytes([2; 32]);
 
     fn address(host: u8) -> IpAddr {
         [10, 0, 0, host].into()
     }
 
-    fn endpoint(host: u8, service: Option<ServiceId>) -> (Key, Item) {
-        let item = EndpointItem {
+    pub fn endpoint(host: u8) -> EndpointItem {
+        EndpointItem {
             network: NETWORK,
             addresses: vec![address(host)],
             mac: [host; 6],
             node: NodeId::from_bytes([3; 32]),
             vtep: [192, 0, 2, 1].into(),
-            service,
+            service: None,
             names: Vec::new(),
             visible: Visibility::Shown,
             ports: Vec::new(),
             silent: false,
             starting: false,
             other_subnets: Vec::new(),
-        };
+        }
+    }
+
+    fn task(host: u8, service: Option<ServiceId>) -> (Key, Item) {
+        let item = EndpointItem { service, ..endpoint(host) };
         (Key::Endpoint(AttachmentId::from_bytes([host; 32])), Item::Endpoint(item))
     }
 
-    fn network(name: &str) -> (Key, Item) {
-        let network = NetworkItem {
+    pub fn network(name: &str, encrypted: bool) -> Item {
+        Item::Network(NetworkItem {
             name: name.into(),
-            vni: Some(65536),
+            vni: Some(VNI),
             subnets: Vec::new(),
             internal: false,
             mtu: None,
             segment: None,
-            encrypted: false,
+            encrypted,
             ingress: None,
             policies: Vec::new(),
-        };
-        (Key::Network(NETWORK), Item::Network(network))
+        })
     }
 
     /// Services that share aliases, and that exchange their VIPs and tasks from case to case.
@@ -230,11 +232,9 @@ mod tests {
                 };
                 (Key::Service(id(number)), Item::Service(Arc::new(item)))
             });
-            let tasks = tasks.into_iter().map(|(host, number)| endpoint(host, Some(id(number))));
-            Assignments {
-                revision: 1,
-                items: services.chain(tasks).chain([network(&name)]).collect(),
-            }
+            let tasks = tasks.into_iter().map(|(host, number)| task(host, Some(id(number))));
+            let network = (Key::Network(NETWORK), network(&name, false));
+            Assignments { revision: 1, items: services.chain(tasks).chain([network]).collect() }
         })
     }
 
@@ -260,7 +260,7 @@ mod tests {
             networks: [(NETWORK, names)].into(),
         };
         let mut assignments = Assignments::default();
-        assignments.items.extend([network("shop")]);
+        assignments.items.insert(Key::Network(NETWORK), network("shop", false));
         assignments.items.insert(Key::Service(SERVICE), Item::Service(Arc::new(service)));
         let mut tables = ServiceTables::default();
         let mut vips_with = |item| {
@@ -268,8 +268,8 @@ mod tests {
             tables.update(&AssignmentIndex::new(&assignments));
             tables.vips([NETWORK].into_iter())
         };
-        let first = vips_with(endpoint(3, Some(SERVICE)));
-        assert!(Arc::ptr_eq(&first, &vips_with(endpoint(4, None))));
-        assert_eq!(vips_with(endpoint(5, Some(SERVICE)))[&address(2)], [address(3), address(5)]);
+        let first = vips_with(task(3, Some(SERVICE)));
+        assert!(Arc::ptr_eq(&first, &vips_with(task(4, None))));
+        assert_eq!(vips_with(task(5, Some(SERVICE)))[&address(2)], [address(3), address(5)]);
     }
 }

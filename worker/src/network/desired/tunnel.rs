@@ -78,16 +78,14 @@ mod tests {
 
     use weft_model::{
         Assignments, AttachmentId, ClusterId, NodeId, PublicKey,
-        assignments::{ClusterItem, Item, Key as On, NetworkItem, TunnelItem, Visibility},
+        assignments::{ClusterItem, Item, Key as On, TunnelItem},
         spec::Role,
     };
-    use weft_overlay::{Dataplane, Kind, NetworkKey};
+    use weft_overlay::{Kind, NetworkKey};
 
     use super::*;
+    use crate::network::desired::services::tests::{NETWORK, VNI, endpoint, network};
     use crate::network::tunnel::Choice;
-
-    const NETWORK: NetworkId = NetworkId::from_bytes([7; 32]);
-    const VNI: u32 = 4096;
 
     fn node(number: u8) -> NodeId {
         NodeId::from_bytes([number; 32])
@@ -119,34 +117,11 @@ mod tests {
         })
     }
 
-    fn network(encrypted: bool) -> Item {
-        Item::Network(NetworkItem {
-            name: "shop".into(),
-            vni: Some(VNI),
-            subnets: vec![],
-            internal: false,
-            mtu: None,
-            segment: None,
-            ingress: None,
-            policies: vec![],
-            encrypted,
-        })
-    }
-
     fn member(number: u8) -> (On, Item) {
         let item = EndpointItem {
-            network: NETWORK,
-            addresses: vec![[10, 20, 0, number].into()],
-            mac: [2, 0x42, 10, 20, 0, number],
             node: node(number),
             vtep: [10, 99, 0, number].into(),
-            service: None,
-            names: vec![],
-            visible: Visibility::Shown,
-            silent: false,
-            starting: false,
-            other_subnets: Vec::new(),
-            ports: vec![],
+            ..endpoint(number)
         };
         (On::Endpoint(AttachmentId::from_bytes([number; 32])), Item::Endpoint(item))
     }
@@ -164,7 +139,7 @@ mod tests {
         let mut items: weft_model::assignments::Items = (1..=3).map(member).collect();
         items.insert(On::Cluster, cluster());
         items.insert(On::Node, own(generations));
-        items.insert(On::Network(NETWORK), network(encrypted));
+        items.insert(On::Network(NETWORK), network("shop", encrypted));
         items.insert(On::Peer(node(2)), Item::Peer(peer));
         Assignments { revision: 1, items }
     }
@@ -173,10 +148,6 @@ mod tests {
         let keys = generations.iter().map(|generation| (*generation, Key([*generation as u8; 32])));
         let choice = Choice { lanes: 3, ..Choice::in_memory() };
         LocalTunnel { choice, keys: keys.collect(), translated: false }
-    }
-
-    fn dataplane(assignments: &Assignments) -> Dataplane {
-        AssignmentIndex::new(assignments).dataplane()
     }
 
     #[test]
@@ -224,20 +195,20 @@ mod tests {
     #[test]
     fn only_members_on_nodes_with_a_key_are_included() {
         let assignments = assignments(true, &[1]);
-        let networks = dataplane(&assignments).networks;
+        let networks = AssignmentIndex::new(&assignments).dataplane().networks;
         let Kind::Overlay(Overlay::Encrypted(members)) = &networks[&NetworkKey::Vni(VNI)].kind
         else {
             panic!("encrypted: {networks:?}");
         };
-        let two = Member { node: 2, addresses: vec![[10, 20, 0, 2].into()] };
-        assert_eq!(*members, BTreeMap::from([(Mac([2, 0x42, 10, 20, 0, 2]), two)]));
+        let two = Member { node: 2, addresses: vec![[10, 0, 0, 2].into()] };
+        assert_eq!(*members, BTreeMap::from([(Mac([2; 6]), two)]));
     }
 
     #[test]
     fn plain_network_has_no_tunnel() {
         let assignments = assignments(false, &[1]);
         assert_eq!(AssignmentIndex::new(&assignments).tunnel(&end(&[1])), None);
-        let networks = dataplane(&assignments).networks;
+        let networks = AssignmentIndex::new(&assignments).dataplane().networks;
         let Kind::Overlay(Overlay::Plain(plain)) = &networks[&NetworkKey::Vni(VNI)].kind else {
             panic!("plain: {networks:?}");
         };

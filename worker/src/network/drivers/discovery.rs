@@ -1,6 +1,6 @@
 //! Tells drivers of scope global the data path addresses of the nodes.
 
-use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
+use std::{collections::BTreeSet, net::IpAddr};
 
 use super::{
     Line, NetworkDrivers, notify,
@@ -40,7 +40,7 @@ impl NetworkDrivers {
 
     /// Returns the nodes and whether each is this one; `None` while they are unknown.
     fn nodes(&self) -> Option<BTreeSet<(IpAddr, bool)>> {
-        let (source, assignments): (Source, Arc<_>) = self.assigned.borrow().clone();
+        let (source, assignments) = self.assigned.borrow().clone();
         let indexed = AssignmentIndex::new(&assignments);
         let own = indexed.node.map(|node| node.data_path);
         let nodes = indexed.members().into_iter().map(|it| (it, Some(it) == own));

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, path::Path};
 
 use ipnet::IpNet;
 use serde_json::Value;
-use tokio::{task::spawn_blocking, time::Instant};
+use tokio::task::spawn_blocking;
 use weft_model::{
     AttachmentId, State,
     object::{Endpoint, Holder, PortBinding},
@@ -155,9 +155,7 @@ impl NetworkDrivers {
         wanted: &PluginEndpoint,
     ) -> Result<(), Error> {
         let name = &wanted.network.driver.name;
-        let (queued, line) = (Instant::now(), self.lines.of(name));
-        let mut line = line.lock().await;
-        line.check(queued)?;
+        let mut line = self.line(name).await?;
         if self.records().is_joined(wanted.id) {
             return Ok(());
         }

@@ -3,7 +3,6 @@
 use std::net::IpAddr;
 
 use ipnet::IpNet;
-use tokio::time::Instant;
 use weft_model::{
     Network, NetworkId,
     assignments::{NetworkItem, PluginItem, Segment},
@@ -101,9 +100,7 @@ impl NetworkDrivers {
 
     /// Tells its driver of a network that is new in the node's own state.
     pub(crate) async fn create_local(&self, network: &PluginNetwork) -> Result<(), Error> {
-        let (queued, line) = (Instant::now(), self.lines.of(&network.driver.name));
-        let mut line = line.lock().await;
-        line.check(queued)?;
+        let mut line = self.line(&network.driver.name).await?;
         let plugin = self.driver(&network.driver.name).await?;
         let created = self.create_network(&plugin, network).await;
         line.note(created)

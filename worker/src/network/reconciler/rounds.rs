@@ -54,7 +54,8 @@ impl<K: HostKernel> Loop<K> {
         let mut services = ServiceTables::default();
         let mut dropped = false;
         loop {
-            let scope = cause.scope();
+            let scope =
+                if cause == Cause::Timer { Scope::Full } else { Scope::Changed(BTreeSet::new()) };
             let seen = self.read_inputs();
             let local: LocalSandboxes = seen
                 .sandboxes
@@ -180,13 +181,18 @@ impl<K: HostKernel> Loop<K> {
 
     async fn next_cause(&mut self, due: Instant) -> Cause {
         let sandboxes = self.wanted.clone();
-        let input_changed = input_changed(
-            &mut self.assigned,
-            self.own.as_mut(),
-            &mut self.end,
-            &mut self.wanted,
-            &mut self.host,
-        );
+        // Waits until an input has changed since the last reconciliation.
+        let input_changed = async {
+            // There may be no local engine, or it ends with the worker.
+            let own = async { self.own.as_mut()?.state.changed().await.ok() };
+            tokio::select! {
+                Some(()) = own => {}
+                _ = self.assigned.changed() => {}
+                _ = self.end.changed() => {}
+                _ = self.wanted.changed() => {}
+                _ = self.host.changed() => {}
+            }
+        };
         tokio::pin!(input_changed);
         let cause = tokio::select! {
             () = &mut input_changed => Cause::Assignments,
@@ -262,33 +268,6 @@ impl<K: HostKernel> Loop<K> {
     }
 }
 
-/// Waits until an input has changed since the last reconciliation.
-async fn input_changed(
-    assigned: &mut watch::Receiver<Assigned>,
-    own: Option<&mut Own>,
-    end: &mut watch::Receiver<Arc<LocalTunnel>>,
-    sandboxes: &mut watch::Receiver<BTreeMap<Holder, SandboxConfig>>,
-    host: &mut watch::Receiver<Arc<HostConf>>,
-) {
-    let own = async {
-        let changed = match own {
-            Some(own) => own.state.changed().await.is_ok(),
-            None => false,
-        };
-        if !changed {
-            // There is no local engine, or it ends with the worker.
-            std::future::pending::<()>().await;
-        }
-    };
-    tokio::select! {
-        () = own => {}
-        _ = assigned.changed() => {}
-        _ = end.changed() => {}
-        _ = sandboxes.changed() => {}
-        _ = host.changed() => {}
-    }
-}
-
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Cause {
     /// The assignments or the node's own state have changed, perhaps in nothing that concerns the
@@ -297,15 +276,6 @@ enum Cause {
     /// Kernel objects or namespaces have changed.
     Kernel,
     Timer,
-}
-
-impl Cause {
-    fn scope(self) -> Scope {
-        match self {
-            Self::Assignments | Self::Kernel => Scope::Changed(BTreeSet::new()),
-            Self::Timer => Scope::Full,
-        }
-    }
 }
 
 /// A reconciliation that left the kernel in the desired state.

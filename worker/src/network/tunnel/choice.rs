@@ -40,21 +40,17 @@ pub struct WireguardConfig {
 impl Choice {
     /// Selects an implementation. Checks the kernel, which may load its module. Blocks for some
     /// milliseconds.
-    ///
-    /// # Errors
-    /// If the kernel is requested and has no WireGuard.
     pub fn new(configured: WireguardConfig) -> Result<Self, NoWireguard> {
+        use WireguardBackend::{Kernel, Userspace};
         let (engine, reason) = match configured.engine {
-            Some(WireguardBackend::Kernel) => {
+            Some(Kernel) => {
                 wireguard_available().map_err(NoWireguard)?;
-                (WireguardBackend::Kernel, "--wireguard kernel".to_owned())
+                (Kernel, "--wireguard kernel".to_owned())
             }
-            Some(WireguardBackend::Userspace) => {
-                (WireguardBackend::Userspace, "--wireguard userspace".to_owned())
-            }
+            Some(Userspace) => (Userspace, "--wireguard userspace".to_owned()),
             None => match wireguard_available() {
-                Ok(()) => (WireguardBackend::Kernel, "this kernel has WireGuard".to_owned()),
-                Err(error) => (WireguardBackend::Userspace, error.to_string()),
+                Ok(()) => (Kernel, "this kernel has WireGuard".to_owned()),
+                Err(error) => (Userspace, error.to_string()),
             },
         };
         let cores = std::thread::available_parallelism().map_or(1, usize::from);

@@ -97,9 +97,6 @@ impl Process {
     }
 
     /// Starts the process unless it is running.
-    ///
-    /// # Errors
-    /// If it does not become ready, or has just crashed.
     pub async fn ensure(&mut self) -> Result<(), ProcessError> {
         if self.is_alive() || self.adopt().await {
             return Ok(());

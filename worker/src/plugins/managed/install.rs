@@ -101,9 +101,6 @@ impl Plugins {
 
     /// Installs a plugin, and leaves it disabled. An empty alias stands for the remote name. Dropping
     /// the future cancels the download.
-    ///
-    /// # Errors
-    /// If the name is taken, a setting is invalid, the privileges differ, or the download fails.
     pub async fn install(
         &self,
         source: Source,
@@ -153,9 +150,6 @@ impl Plugins {
 
     /// Replaces the files and the config of a disabled plugin. Settings that the new version lacks
     /// are dropped. An empty remote name stands for the one that the plugin came from.
-    ///
-    /// # Errors
-    /// If the plugin is enabled, the privileges differ, or the download fails.
     pub async fn upgrade(
         &self,
         name: &str,

@@ -136,11 +136,8 @@ impl VolumeDrivers {
             return Err(silent);
         }
         let (me, driver) = (self.clone(), driver.to_owned());
-        let asked = {
-            let (me, driver) = (me.clone(), driver.clone());
-            async move { question(me.plugin(&driver).await?).await }
-        };
-        let mut asked = Box::pin(asked);
+        let (asker, name) = (me.clone(), driver.clone());
+        let mut asked = Box::pin(async move { question(asker.plugin(&name).await?).await });
         if let Ok(reply) = timeout(PATIENCE, &mut asked).await {
             return reply.map_err(|error| error.to_string());
         }
@@ -167,10 +164,8 @@ impl VolumeDrivers {
     /// Returns the volume of the first plugin that has this name.
     pub async fn search(&self, name: &str) -> Option<(Volume, Details)> {
         check_volume_name(name).ok()?;
-        let mut questions = Vec::new();
-        for driver in self.drivers() {
-            questions.push(self.get_from(driver, name));
-        }
+        let questions: Vec<_> =
+            self.drivers().into_iter().map(|it| self.get_from(it, name)).collect();
         join_all(questions).await.into_iter().flatten().next()
     }
 

@@ -3,17 +3,16 @@
 use std::fs;
 
 use weft_proto::v1::exec_request::{Request, Start, WindowSize};
+use weft_worker_runtime::{ContainerId, Runtime as _};
 
 use crate::{
-    api::node::{TestNode, command, first_pid, guests},
-    lab::{block_on, eventually},
+    api::node::{command, first_pid, guests, with_sleeper},
+    lab::eventually,
 };
 
 #[test]
 fn input_output_and_exit_code() {
-    block_on(async {
-        let node = TestNode::new("apiexec");
-        let name = node.sleeper().await;
+    with_sleeper("apiexec", async |node, name| {
         let script = "cat; echo err >&2; echo $A $HOSTNAME $PWD; exit 6";
         let start = Start {
             stdin: true,
@@ -27,7 +26,7 @@ fn input_output_and_exit_code() {
         assert_eq!((result.err().as_str(), result.code, result.started), ("err\n", Some(6), 1));
 
         // Closes the input with a message instead of ending the request stream.
-        let mut session = node.session(Request::Start(start)).await.expect("session");
+        let mut session = node.start(start).await;
         session.say(Request::Stdin(b"again\n".to_vec())).await;
         session.say(Request::StdinClosed(true)).await;
         let result = session.rest().await.expect("rest");
@@ -38,24 +37,19 @@ fn input_output_and_exit_code() {
 
 #[test]
 fn command_without_input_reads_end_of_file() {
-    block_on(async {
-        let node = TestNode::new("apinostdin");
-        let name = node.sleeper().await;
+    with_sleeper("apinostdin", async |node, name| {
         // The caller keeps its side of the stream open.
-        let start = Request::Start(command(&name, &["cat"]));
-        let result = node.session(start).await.expect("session").rest().await.expect("rest");
+        let result = node.start(command(&name, &["cat"])).await.rest().await.expect("rest");
         assert_eq!((result.out().as_str(), result.code), ("", Some(0)));
     });
 }
 
 #[test]
 fn command_may_close_its_input() {
-    block_on(async {
-        let node = TestNode::new("apiepipe");
-        let name = node.sleeper().await;
+    with_sleeper("apiepipe", async |node, name| {
         let script = "exec <&-; echo closed; sleep 0.05; echo still here; exit 3";
         let start = Start { stdin: true, ..command(&name, &["sh", "-c", script]) };
-        let mut session = node.session(Request::Start(start)).await.expect("session");
+        let mut session = node.start(start).await;
         session.until("closed").await;
         for _ in 0..64 {
             session.say(Request::Stdin(vec![b'x'; 4096])).await;
@@ -68,13 +62,10 @@ fn command_may_close_its_input() {
 #[test]
 fn slow_reader_blocks_the_command_without_losing_output() {
     const BYTES: u64 = 30_000_000;
-    block_on(async {
-        let node = TestNode::new("apislow");
-        let name = node.sleeper().await;
-        let first = first_pid(&node, &name).await;
+    with_sleeper("apislow", async |node, name| {
+        let first = first_pid(node, &name).await;
         let count = BYTES.to_string();
-        let start = Request::Start(command(&name, &["head", "-c", &count, "/dev/zero"]));
-        let mut session = node.session(start).await.expect("session");
+        let mut session = node.start(command(&name, &["head", "-c", &count, "/dev/zero"])).await;
         // Without a reader, the command blocks long before its end.
         let written = || -> Option<u64> {
             let [head] = &guests(first)[..] else { return None };
@@ -99,9 +90,7 @@ fn slow_reader_blocks_the_command_without_losing_output() {
 
 #[test]
 fn last_output_of_short_commands_is_received() {
-    block_on(async {
-        let node = TestNode::new("apilast");
-        let name = node.sleeper().await;
+    with_sleeper("apilast", async |node, name| {
         for round in 0..20 {
             let script = format!("seq 3000; echo last{round} >&2");
             let result = node.run(command(&name, &["sh", "-c", &script]), "").await.expect("run");
@@ -113,9 +102,7 @@ fn last_output_of_short_commands_is_received() {
 
 #[test]
 fn background_process_does_not_block_the_caller() {
-    block_on(async {
-        let node = TestNode::new("apibehind");
-        let name = node.sleeper().await;
+    with_sleeper("apibehind", async |node, name| {
         for script in ["sleep 1000 & echo hi", "yes & echo hi"] {
             let result = node.run(command(&name, &["sh", "-c", script]), "").await.expect("run");
             assert!(result.out().contains("hi\n"), "{script}");
@@ -126,9 +113,7 @@ fn background_process_does_not_block_the_caller() {
 
 #[test]
 fn exec_with_a_terminal() {
-    block_on(async {
-        let node = TestNode::new("apitty");
-        let name = node.sleeper().await;
+    with_sleeper("apitty", async |node, name| {
         let script = "tty; stty size; read a; stty size; echo got $a; cat; exit 4";
         let start = Start {
             tty: true,
@@ -136,7 +121,7 @@ fn exec_with_a_terminal() {
             size: Some(WindowSize { rows: 30, columns: 90 }),
             ..command(&name, &["sh", "-c", script])
         };
-        let mut session = node.session(Request::Start(start)).await.expect("session");
+        let mut session = node.start(start).await;
         assert!(session.until("30 90").await.out().contains("/dev/pts/"));
         session.say(Request::Resize(WindowSize { rows: 40, columns: 100 })).await;
         session.say(Request::Stdin(b"hello\n".to_vec())).await;
@@ -152,7 +137,7 @@ fn exec_with_a_terminal() {
             stdin: true,
             ..command(&name, &["sh", "-c", "echo ready; sleep 1000"])
         };
-        let mut session = node.session(Request::Start(start)).await.expect("session");
+        let mut session = node.start(start).await;
         session.until("ready").await;
         session.say(Request::Stdin(vec![3])).await;
         assert_eq!(session.rest().await.expect("rest").code, Some(130), "Ctrl-C");
@@ -161,9 +146,7 @@ fn exec_with_a_terminal() {
 
 #[test]
 fn terminal_without_input_gets_only_output() {
-    block_on(async {
-        let node = TestNode::new("apilook");
-        let name = node.sleeper().await;
+    with_sleeper("apilook", async |node, name| {
         let start = Start { tty: true, ..command(&name, &["sh", "-c", "stty size; echo end"]) };
         let result = node.run(start, "").await.expect("run");
         assert_eq!(
@@ -177,41 +160,33 @@ fn terminal_without_input_gets_only_output() {
 
 #[test]
 fn signals_and_the_containers_end_reach_the_command() {
-    block_on(async {
-        let node = TestNode::new("apisignal");
-        let name = node.sleeper().await;
-        let start = || Request::Start(command(&name, &["sh", "-c", "echo up; exec sleep 1000"]));
-        let mut session = node.session(start()).await.expect("session");
+    with_sleeper("apisignal", async |node, name| {
+        let start = || command(&name, &["sh", "-c", "echo up; exec sleep 1000"]);
+        let mut session = node.start(start()).await;
         session.until("up").await;
         session.say(Request::Signal(15)).await;
         assert_eq!(session.rest().await.expect("rest").code, Some(143));
-        let mut session = node.session(start()).await.expect("session");
+        let mut session = node.start(start()).await;
         session.until("up").await;
         let id = name.rsplit('.').next().expect("id");
-        let id = weft_worker_runtime::ContainerId::new(id).expect("id");
-        weft_worker_runtime::Runtime::kill(&node.lab.embedded, &id, libc::SIGKILL)
-            .await
-            .expect("kill");
+        let id = ContainerId::new(id).expect("id");
+        node.lab.embedded.kill(&id, libc::SIGKILL).await.expect("kill");
         assert_eq!(session.rest().await.expect("rest").code, Some(137));
     });
 }
 
 #[test]
 fn command_is_killed_when_its_caller_disconnects() {
-    block_on(async {
-        let node = TestNode::new("apigone");
-        let name = node.sleeper().await;
-        let first = first_pid(&node, &name).await;
+    with_sleeper("apigone", async |node, name| {
+        let first = first_pid(node, &name).await;
         for script in ["echo up; exec sleep 1000", "echo up; exec yes"] {
-            let start = Request::Start(command(&name, &["sh", "-c", script]));
-            let mut session = node.session(start).await.expect("session");
+            let mut session = node.start(command(&name, &["sh", "-c", script])).await;
             session.until("up").await;
             assert_eq!(guests(first).len(), 1);
             drop(session);
             eventually("the command is gone", || guests(first).is_empty()).await;
             // A caller that has closed its side of the stream is detected, too.
-            let start = Request::Start(command(&name, &["sh", "-c", script]));
-            let mut session = node.session(start).await.expect("session");
+            let mut session = node.start(command(&name, &["sh", "-c", script])).await;
             session.requests = None;
             session.until("up").await;
             drop(session);
@@ -222,10 +197,8 @@ fn command_is_killed_when_its_caller_disconnects() {
 
 #[test]
 fn detached_command_outlives_its_caller() {
-    block_on(async {
-        let node = TestNode::new("apidetach");
-        let name = node.sleeper().await;
-        let first = first_pid(&node, &name).await;
+    with_sleeper("apidetach", async |node, name| {
+        let first = first_pid(node, &name).await;
         // More output than a pipe holds, which must be read although there is no reader.
         let script = "seq 100000; echo err >&2; exec sleep 1000";
         let start = Start { detach: true, ..command(&name, &["sh", "-c", script]) };

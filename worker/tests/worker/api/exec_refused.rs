@@ -4,15 +4,13 @@ use tonic::Code;
 use weft_proto::v1::exec_request::{Request, Start};
 
 use crate::{
-    api::node::{TestNode, command, first_pid, guests},
-    lab::{block_on, eventually},
+    api::node::{command, first_pid, guests, with_sleeper},
+    lab::eventually,
 };
 
 #[test]
 fn command_that_cannot_run_has_the_exit_code_of_a_shell() {
-    block_on(async {
-        let node = TestNode::new("apinorun");
-        let name = node.sleeper().await;
+    with_sleeper("apinorun", async |node, name| {
         for (args, code) in [(["nosuch"], 127), (["/no/such"], 127), (["/etc"], 126)] {
             let result = node.run(command(&name, &args), "").await.expect("run");
             assert_eq!((result.code, result.started, result.stdout.len()), (Some(code), 0, 0));
@@ -29,9 +27,7 @@ fn command_that_cannot_run_has_the_exit_code_of_a_shell() {
 
 #[test]
 fn invalid_requests_return_a_status() {
-    block_on(async {
-        let node = TestNode::new("apirefuse");
-        let name = node.sleeper().await;
+    with_sleeper("apirefuse", async |node, name| {
         let ended = node.task("", "ended.1", &["true"]);
         let over = ended.name.clone();
         node.lab.run(ended).await;
@@ -55,10 +51,8 @@ fn invalid_requests_return_a_status() {
 
 #[test]
 fn invalid_message_ends_the_session_and_its_command() {
-    block_on(async {
-        let node = TestNode::new("apimistake");
-        let name = node.sleeper().await;
-        let first = first_pid(&node, &name).await;
+    with_sleeper("apimistake", async |node, name| {
+        let first = first_pid(node, &name).await;
         let sleep = || command(&name, &["sleep", "1000"]);
         let table = [
             (Request::Signal(65), "65"),
@@ -67,7 +61,7 @@ fn invalid_message_ends_the_session_and_its_command() {
             (Request::Start(sleep()), "already running"),
         ];
         for (mistake, why) in table {
-            let mut session = node.session(Request::Start(sleep())).await.expect("session");
+            let mut session = node.start(sleep()).await;
             eventually("the command runs", || guests(first).len() == 1).await;
             session.say(mistake).await;
             let status = session.rest().await.expect_err(why);

@@ -25,7 +25,7 @@ use weft_worker::images::{Images, Settings};
 use weft_worker::network::reconciler::ReconcileStatus;
 use weft_worker_runtime::{ContainerConfig, ContainerId, Image, Runtime, labels};
 
-use crate::lab::Lab;
+use crate::lab::{Lab, block_on};
 
 /// Queued messages to the server.
 const QUEUE: usize = 64;
@@ -93,14 +93,6 @@ impl TestNode {
         config
     }
 
-    /// Starts a container that sleeps, and returns its name.
-    pub async fn sleeper(&self) -> String {
-        let config = self.task("", "sleeper.1", &["sleep", "1000"]);
-        let name = config.name.clone();
-        self.lab.started(config).await;
-        name
-    }
-
     /// Starts a session with the first message `first`.
     pub async fn session(&self, first: Request) -> Result<Session, Status> {
         let (requests, queue) = mpsc::channel(QUEUE);
@@ -108,6 +100,10 @@ impl TestNode {
         let mut client = self.containers.clone();
         let answers = client.exec(ReceiverStream::new(queue)).await?.into_inner();
         Ok(Session { requests: Some(requests), answers })
+    }
+
+    pub async fn start(&self, start: Start) -> Session {
+        self.session(Request::Start(start)).await.expect("session")
     }
 
     /// Runs a command with this input until it exits.
@@ -119,6 +115,17 @@ impl TestNode {
         session.requests = None;
         session.rest().await
     }
+}
+
+/// Runs a test on a node with a container that sleeps, whose name the test gets.
+pub fn with_sleeper(lab: &str, test: impl AsyncFnOnce(&TestNode, String)) {
+    block_on(async {
+        let node = TestNode::new(lab);
+        let config = node.task("", "sleeper.1", &["sleep", "1000"]);
+        let name = config.name.clone();
+        node.lab.started(config).await;
+        test(&node, name).await;
+    });
 }
 
 /// Returns the request to run a command in `container`.

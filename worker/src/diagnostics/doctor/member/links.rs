@@ -52,26 +52,22 @@ fn path_finding(path: &Path, member: &Member) -> Option<Finding> {
             format!("ip route get {address}; ping -c 3 {address}"),
         ));
     }
-    match path.large {
-        Some(LargeProbe { size, passes, whole: false }) => {
-            let most = match passes {
-                Some(passes) => format!("but {passes} bytes do"),
-                None => "but small ones do".to_owned(),
-            };
-            let mtu = passes
-                .map_or_else(|| "MTU".to_owned(), |passes| passes.saturating_sub(110).to_string());
-            Some(Finding::problem(
-                "underlay",
-                format!("packets of {size} bytes do not reach {name}, {most}"),
-                "the path MTU between the nodes is smaller than that of their devices: large packets of containers are lost",
-                format!(
-                    "set the same MTU on all devices of the path (ip link set DEV mtu N), or create networks with -o mtu={mtu}; \
+    let LargeProbe { size, passes, .. } = path.large.filter(|large| !large.whole)?;
+    let most = match passes {
+        Some(passes) => format!("but {passes} bytes do"),
+        None => "but small ones do".to_owned(),
+    };
+    let mtu =
+        passes.map_or_else(|| "MTU".to_owned(), |passes| passes.saturating_sub(110).to_string());
+    Some(Finding::problem(
+        "underlay",
+        format!("packets of {size} bytes do not reach {name}, {most}"),
+        "the path MTU between the nodes is smaller than that of their devices: large packets of containers are lost",
+        format!(
+            "set the same MTU on all devices of the path (ip link set DEV mtu N), or create networks with -o mtu={mtu}; \
                      tracepath -n {address} shows where"
-                ),
-            ))
-        }
-        Some(LargeProbe { whole: true, .. }) | None => None,
-    }
+        ),
+    ))
 }
 
 fn has_recent_handshake(path: &Path, member: &Member) -> bool {

@@ -5,14 +5,9 @@ use crate::diagnostics::doctor::{Finding, size, span};
 
 pub(super) fn quorum(quorum: &Quorum) -> Vec<Finding> {
     let voters = quorum.voters.len();
-    let alive = quorum.voters.iter().filter(|(_, _, alive)| *alive).count();
-    let majority = voters / 2 + 1;
-    let silent: Vec<_> = quorum
-        .voters
-        .iter()
-        .filter(|voter| !voter.2)
-        .map(|(name, at, _)| format!("{name} ({at})"))
-        .collect();
+    let silent = quorum.voters.iter().filter(|(_, _, alive)| !alive);
+    let silent: Vec<_> = silent.map(|(name, at, _)| format!("{name} ({at})")).collect();
+    let (alive, majority) = (voters - silent.len(), voters / 2 + 1);
     let silent = silent.join(", ");
     let mut findings = Vec::new();
     if voters == 0 {
