@@ -218,6 +218,7 @@ fn isolated_members_use_allowed_connections_only() {
     change(&mut lab, one, |bridge| {
         bridge.openings = [
             opening("10.1.0.2", "10.1.0.3", Protocol::Tcp, 80),
+            opening("10.1.0.2", "10.1.0.3", Protocol::Tcp, 82),
             opening("10.1.0.2", "10.1.0.3", Protocol::Udp, 53),
             opening("fd01::2", "fd01::3", Protocol::Tcp, 80),
         ]
@@ -230,10 +231,10 @@ fn isolated_members_use_allowed_connections_only() {
     assert!(!a.tcp_passes("10.1.0.3:81"), "another port");
     assert!(!b.tcp_passes("10.1.0.2:80"), "the other way");
     assert!(!c.tcp_passes("10.1.0.3:80") && !a.tcp_passes("10.1.0.4:80"), "other members");
-    // Sends from the opened port, but to open a connection of its own.
-    let sly = "busybox nc -p 80 -w 1 10.1.0.2 81 </dev/null";
-    let heard = b.try_sh(sly).unwrap_or_default();
-    assert!(!heard.contains('a'), "{heard}");
+    // Sends from an opened port, but to open a connection of its own.
+    let connect = "import socket; socket.create_connection(('10.1.0.2', 81), 1, ('', 82))";
+    let heard = b.sh(&format!("python3 -c \"{connect}\" 2>&1 || true"));
+    assert!(heard.contains("timed out"), "{heard}");
 }
 
 #[test]
