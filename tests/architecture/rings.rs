@@ -12,7 +12,7 @@ use crate::sources::{all, read};
 /// The names from the root of a crate to a module or item.
 type Path = Vec<String>;
 
-/// What one module refers to, as written.
+/// The imports and paths of one module, as written.
 #[derive(Default)]
 struct Module {
     /// Paths of imports, by the name that they get.

@@ -1,4 +1,4 @@
-//! What a rollout promises between its steps: when an old task stops, and how many are missing.
+//! Guarantees of a rollout between its steps: when an old task stops, and how many are missing.
 
 use weft_model::{
     NetworkId, Subnet,
