@@ -10,11 +10,14 @@ use crate::codec::reply::{self, Reply};
 use crate::codec::{Rcode, rtype};
 use crate::dns_client::DnsClient;
 use crate::limits::{LOCAL_TTL, TCP_MAX, UDP_MIN};
-use crate::resolve::{Question, Resolution, resolve};
+use crate::resolve::{Question, Resolution, Targets, resolve};
 use crate::zone::Zones;
 
 /// Data of the HINFO record that answers ANY: two strings, the second empty (RFC 8482).
 const MINIMAL: &[u8] = b"\x07RFC8482\x00";
+
+/// Priority 0 and weight 1, with which the data of each SRV record begins: all tasks are equal.
+const EQUAL: [u8; 4] = [0, 0, 0, 1];
 
 /// Transport of the query, which limits the size of the reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,6 +105,7 @@ pub fn answer(
     match resolution {
         Resolution::V4(all) => addresses(&mut reply, all, rng),
         Resolution::V6(all) => addresses(&mut reply, all, rng),
+        Resolution::Tasks(targets) => tasks(&mut reply, &targets, rng),
         Resolution::Pointer(name) => reply.record(rtype::PTR, LOCAL_TTL, name),
         Resolution::Minimal => reply.record(rtype::HINFO, LOCAL_TTL, MINIMAL),
         Resolution::NoData
@@ -121,6 +125,7 @@ fn rcode(resolution: &Resolution<'_>) -> Rcode {
         Resolution::ServFail | Resolution::Forward => Rcode::ServFail,
         Resolution::V4(_)
         | Resolution::V6(_)
+        | Resolution::Tasks(_)
         | Resolution::Pointer(_)
         | Resolution::Minimal
         | Resolution::NoData => Rcode::NoError,
@@ -147,6 +152,33 @@ fn addresses<A: Copy + Into<IpAddr>>(reply: &mut Reply<'_>, all: &[A], rng: &mut
         match order[at].into() {
             IpAddr::V4(v4) => reply.record(rtype::A, LOCAL_TTL, &v4.octets()),
             IpAddr::V6(v6) => reply.record(rtype::AAAA, LOCAL_TTL, &v6.octets()),
+        }
+    }
+}
+
+/// Writes SRV records in random order, or a random subset, and then as many of their addresses as
+/// fit. Missing addresses are no truncation (RFC 2181 section 9). Targets are never compressed
+/// (RFC 2782), and Go's resolver rejects those that are.
+fn tasks(reply: &mut Reply<'_>, targets: &Targets<'_>, rng: &mut impl Rng) {
+    let (mut order, mut written) = (Vec::from_iter(0..targets.count()), Vec::new());
+    for at in 0..order.len() {
+        let other = rng.random_range(at..order.len());
+        order.swap(at, other);
+        let Some(target) = targets.get(order[at]) else { continue };
+        let data = [&EQUAL[..], &target.port.to_be_bytes(), &target.name].concat();
+        if reply.room(data.len()) == 0 {
+            reply.truncated();
+            break;
+        }
+        reply.record(rtype::SRV, LOCAL_TTL, &data);
+        written.push((reply.position() - target.name.len()..reply.position(), target));
+    }
+    for (owner, target) in written {
+        for address in target.v4 {
+            reply.additional(owner.clone(), rtype::A, LOCAL_TTL, &address.octets());
+        }
+        for address in target.v6 {
+            reply.additional(owner.clone(), rtype::AAAA, LOCAL_TTL, &address.octets());
         }
     }
 }

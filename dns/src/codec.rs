@@ -20,6 +20,7 @@ pub mod rtype {
     pub const PTR: u16 = 12;
     pub const HINFO: u16 = 13;
     pub const AAAA: u16 = 28;
+    pub const SRV: u16 = 33;
     pub const OPT: u16 = 41;
     /// First of the types that only exist in questions or transaction signatures: TKEY, TSIG, IXFR,
     /// AXFR, MAILB, MAILA.

@@ -4,7 +4,8 @@
 //! Reading order, the path of a query: [`codec`] parses the bytes, [`resolve`] decides what the
 //! client may see (pure: zones, client, question), [`answer`] writes the reply, [`server`] moves
 //! bytes between sockets and those functions, and [`forward`] relays other names to the upstream
-//! servers. [`files`] writes the three files that a container uses for name resolution.
+//! servers. [`ports`] has the data of SRV records. [`files`] writes the three files that a container
+//! uses for name resolution.
 //!
 //! **Architecture invariant:** this crate depends on no other crate of the project, and only
 //! `server` and `forward` do IO, read the clock or use randomness. A query never waits for a
@@ -17,6 +18,7 @@ pub mod dns_client;
 pub mod files;
 pub mod forward;
 pub mod limits;
+pub mod ports;
 pub mod resolve;
 pub mod reverse;
 pub mod server;

@@ -5,10 +5,15 @@
 //! reverse names do not exist for the client, and labels in use elsewhere, which do not exist for
 //! it either. The services of its own stack hide others of their name, wherever they are.
 
+mod srv;
+
+use std::borrow::Cow;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
+pub use self::srv::{Target, Targets};
 use crate::codec::{CLASS_IN, rtype};
 use crate::dns_client::{DnsClient, Outside};
+use crate::ports;
 use crate::reverse::{self, Reverse};
 use crate::zone::{Addresses, Network, Synced, Zones, in_stack};
 
@@ -26,10 +31,12 @@ pub struct Question<'q> {
 }
 
 /// How a question is answered. The order of records is chosen when they are written.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Resolution<'z> {
     V4(&'z [Ipv4Addr]),
     V6(&'z [Ipv6Addr]),
+    /// The tasks behind a named port.
+    Tasks(Targets<'z>),
     /// Name of an address, in wire form.
     Pointer(&'z [u8]),
     /// The minimal answer to ANY (RFC 8482 section 4.2).
@@ -65,13 +72,14 @@ pub fn resolve<'z>(
 /// Returns whether a name belongs to a service or container of the client, so that nothing outside
 /// may stand in for it.
 pub(crate) fn is_claimed(zones: &Zones, dns_client: &DnsClient, name: &str) -> bool {
-    let view = View::new(zones, dns_client);
+    let (view, name) = (View::new(zones, dns_client), subject_of(name));
     view.member(name, rtype::A).is_some()
         || (!view.is_network(name)
             && matches!(view.unknown(name), Finding::Exists | Finding::Missing))
 }
 
 /// Result of searching the zones, before the rules for forwarding are applied.
+#[derive(Clone)]
 enum Finding<'z> {
     Addresses(Resolution<'z>),
     Exists,
@@ -84,7 +92,23 @@ enum Finding<'z> {
     External,
 }
 
+/// A name on one network, as the members of a stack or as all clients see it.
+#[derive(Clone, Copy)]
+struct Place<'z, 'n> {
+    network: &'z Network,
+    stack: Option<&'n str>,
+    name: &'n str,
+}
+
+impl Place<'_, '_> {
+    /// Returns the key that a name has in the tables of this place.
+    fn key<'k>(&self, name: &'k str) -> Cow<'k, str> {
+        self.stack.map_or(name.into(), |stack| in_stack(stack, name).into())
+    }
+}
+
 /// The zones as one client sees them.
+#[derive(Clone, Copy)]
 struct View<'z> {
     zones: &'z Zones,
     dns_client: &'z DnsClient,
@@ -118,49 +142,60 @@ impl<'z> View<'z> {
     }
 
     fn forward(&self, name: &str, rtype: u16) -> Finding<'z> {
-        self.member(name, rtype).unwrap_or_else(|| self.unknown(name))
+        match ports::split(name) {
+            Some((labels, subject)) if !self.dns_client.links.contains_key(name) => {
+                self.about(labels, subject, rtype)
+            }
+            _ => self.member(name, rtype).unwrap_or_else(|| self.unknown(name)),
+        }
     }
 
-    /// Searches the client's own names first, then the whole name on every network, then each way
-    /// to split it into `name.network`. Its stack comes before the other members of the networks.
+    /// Searches the client's own names first, then its networks.
     fn member(&self, name: &str, rtype: u16) -> Option<Finding<'z>> {
         if let Some(linked) = self.dns_client.links.get(name) {
             return Some(records(&linked.v4, &linked.v6, rtype).unwrap_or(Finding::Exists));
         }
-        let whole = || self.networks().map(|network| (network, name));
-        let stack = self.dns_client.stack.as_deref();
-        stack
-            .and_then(|_| self.first(whole(), stack, rtype))
-            .or_else(|| self.is_of_stack(service_of(name)).then_some(Finding::Missing))
-            .or_else(|| self.first(whole(), None, rtype))
-            .or_else(|| stack.and_then(|_| self.first(self.qualified(name), stack, rtype)))
-            .or_else(|| self.first(self.qualified(name), None, rtype))
+        let pick = |_: Place<'z, '_>, it: &'z Addresses| records(&it.v4, &it.v6, rtype);
+        self.search(name, &pick, &Finding::Exists)
     }
 
-    /// Returns the records of the first place that has some; `None` if no place has the name.
+    /// Searches the whole name on every network, then each way to split it into `name.network`. The
+    /// client's stack comes before the other members of the networks.
+    fn search(
+        &self,
+        name: &str,
+        pick: &impl Fn(Place<'z, '_>, &'z Addresses) -> Option<Finding<'z>>,
+        otherwise: &Finding<'z>,
+    ) -> Option<Finding<'z>> {
+        let whole = || self.networks().map(|network| (network, name));
+        let stack = self.dns_client.stack.as_deref();
+        let found = stack
+            .and_then(|_| self.first(whole(), stack, pick))
+            .or_else(|| self.is_of_stack(service_of(name)).then_some(Some(Finding::Missing)))
+            .or_else(|| self.first(whole(), None, pick))
+            .or_else(|| stack.and_then(|_| self.first(self.qualified(name), stack, pick)))
+            .or_else(|| self.first(self.qualified(name), None, pick))?;
+        Some(found.unwrap_or_else(|| otherwise.clone()))
+    }
+
+    /// Returns the first result of `pick` among the places that have the name; `None` if none has it.
     fn first<'n>(
         &self,
         places: impl Iterator<Item = (&'z Network, &'n str)>,
         stack: Option<&str>,
-        rtype: u16,
-    ) -> Option<Finding<'z>> {
-        let mut found =
-            places.filter_map(|(network, name)| self.addresses(network, stack, name)).peekable();
+        pick: &impl Fn(Place<'z, '_>, &'z Addresses) -> Option<Finding<'z>>,
+    ) -> Option<Option<Finding<'z>>> {
+        let places = places.map(|(network, name)| Place { network, stack, name });
+        let mut found = places.filter_map(|it| Some((it, self.addresses(it)?))).peekable();
         found.peek()?;
-        Some(found.find_map(|it| records(&it.v4, &it.v6, rtype)).unwrap_or(Finding::Exists))
+        Some(found.find_map(|(place, addresses)| pick(place, addresses)))
     }
 
-    fn addresses(
-        &self,
-        network: &'z Network,
-        stack: Option<&str>,
-        name: &str,
-    ) -> Option<&'z Addresses> {
-        let key = stack.map(|stack| in_stack(stack, name));
-        let key = key.as_deref().unwrap_or(name);
-        match self.dns_client.peers.contains(name) {
-            true => network.addresses_with_starting(key),
-            false => network.addresses(key),
+    fn addresses(&self, place: Place<'z, '_>) -> Option<&'z Addresses> {
+        let key = place.key(place.name);
+        match self.dns_client.peers.contains(place.name) {
+            true => place.network.addresses_with_starting(&key),
+            false => place.network.addresses(&key),
         }
     }
 
@@ -188,7 +223,7 @@ impl<'z> View<'z> {
 
     /// Handles a name that is not on any of the client's networks.
     fn unknown(&self, name: &str) -> Finding<'z> {
-        if self.is_network(name) || self.is_about_known(name) {
+        if self.is_network(name) {
             return Finding::Exists;
         }
         if is_tasks(name) || self.is_slot_of_known(name) || self.precedes_service(name) {
@@ -205,16 +240,6 @@ impl<'z> View<'z> {
             return Finding::Hidden;
         }
         Finding::External
-    }
-
-    /// Returns whether this is `_port._protocol.name` (RFC 2782) for a known name: it has no such
-    /// records, and the name must not be revealed to an upstream server.
-    fn is_about_known(&self, name: &str) -> bool {
-        let mut rest = name;
-        while let Some((_, parent)) = rest.split_once('.').filter(|_| rest.starts_with('_')) {
-            rest = parent;
-        }
-        rest.len() < name.len() && self.networks().any(|network| network.addresses(rest).is_some())
     }
 
     /// Returns whether this is the name of a slot that a known service does not have.
@@ -250,6 +275,7 @@ impl<'z> View<'z> {
     fn conclude(&self, finding: Finding<'z>, question: &Question<'_>) -> Resolution<'z> {
         let any = question.rtype == rtype::ANY;
         let label = is_label(question.name);
+        let may_arrive = self.synced == Synced::NotYet && is_label(subject_of(question.name));
         match finding {
             Finding::Addresses(_) | Finding::Exists if any => Resolution::Minimal,
             Finding::Addresses(found) => found,
@@ -264,9 +290,7 @@ impl<'z> View<'z> {
             }
             Finding::Unclaimed if any => Resolution::Minimal,
             Finding::Unclaimed => Resolution::Forward,
-            Finding::Hidden | Finding::External if label && self.synced == Synced::NotYet => {
-                Resolution::ServFail
-            }
+            Finding::Hidden | Finding::External if may_arrive => Resolution::ServFail,
             Finding::Hidden | Finding::External if self.dns_client.outside == Outside::Closed => {
                 Resolution::NxDomain
             }
@@ -293,6 +317,11 @@ fn records<'z>(v4: &'z [Ipv4Addr], v6: &'z [Ipv6Addr], rtype: u16) -> Option<Fin
         rtype::AAAA if !v6.is_empty() => Some(Finding::Addresses(Resolution::V6(v6))),
         _ => None,
     }
+}
+
+/// Returns `db` for `_peer._tcp.db`, or else the name itself.
+fn subject_of(name: &str) -> &str {
+    ports::split(name).map_or(name, |(_, subject)| subject)
 }
 
 /// Returns the service of `tasks.<service>` or of a slot's name, or else the name itself.

@@ -12,6 +12,7 @@ use rpds::RedBlackTreeMapSync;
 use siphasher::sip::SipHasher24;
 
 use crate::codec::name;
+use crate::ports::ListedService;
 
 /// Names of one network, as input for [`Zones::new`].
 #[derive(Clone, Debug, Default)]
@@ -32,6 +33,9 @@ pub struct NetworkNames {
     pub reverse: BTreeMap<IpAddr, String>,
     /// Names of services, which change less often and are reused by later zones.
     pub shared: SharedNames,
+    /// Services with named ports and tasks, by each of their names in lower case. The names of the
+    /// ports themselves are among the other names, without addresses.
+    pub listed: BTreeMap<String, Vec<Arc<ListedService>>>,
 }
 
 /// Returns the key of a name that only the members of a stack see. No question can ask for the key
@@ -121,6 +125,7 @@ pub(crate) struct Network {
     shared: SharedNames,
     /// All addresses of the names that have starting members.
     with_starting: Names,
+    pub(crate) listed: BTreeMap<String, Vec<Arc<ListedService>>>,
 }
 
 /// Names and their reverse records, in the form used for answers.
@@ -131,7 +136,7 @@ struct Names {
 }
 
 /// Addresses of one name by family, without duplicates.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Addresses {
     pub(crate) v4: Vec<Ipv4Addr>,
     pub(crate) v6: Vec<Ipv6Addr>,
@@ -216,7 +221,7 @@ impl Network {
         let mut with_starting = Names::new(input.starting, []);
         with_starting.merge(|name| own.addresses.get(name).or_else(|| shared.addresses(name)));
         let name = input.name.to_ascii_lowercase();
-        Self { name, subnets: input.subnets, own, shared, with_starting }
+        Self { name, subnets: input.subnets, own, shared, with_starting, listed: input.listed }
     }
 
     pub(crate) fn addresses(&self, name: &str) -> Option<&Addresses> {

@@ -1,12 +1,16 @@
 //! Writes a reply into a reused buffer: header, the original question, records that point back to
 //! its name, and our OPT record if the client sent one.
 
+use std::ops::Range;
+
 use super::query::{Edns, NotAQuery, Query};
 use super::{ANSWER_COUNT, CLASS_IN, HEADER, Rcode, flag, rtype};
 use crate::limits::UDP_MAX;
 
+/// The two upper bits of a compression pointer. The others are a position in the message.
+const POINTER: u16 = 0xc000;
 /// A pointer to the name of the question, which always starts after the header.
-const QUESTION_NAME: u16 = 0xc000 | HEADER as u16;
+const QUESTION_NAME: u16 = POINTER | HEADER as u16;
 /// Length of an answer record's owner pointer, type, class, TTL and data length.
 const RECORD_HEAD: usize = 12;
 /// Length of an OPT record without options.
@@ -19,6 +23,7 @@ pub struct Reply<'b> {
     edns: Option<Edns>,
     limit: usize,
     answers: u16,
+    additional: u16,
 }
 
 impl<'b> Reply<'b> {
@@ -30,7 +35,7 @@ impl<'b> Reply<'b> {
         let code = rcode as u16 & flag::RCODE;
         header(out, query.id, flag::QR | flag::RA | keep | code, 1);
         out.extend_from_slice(query.question);
-        Self { out, edns: query.edns, limit, answers: 0 }
+        Self { out, edns: query.edns, limit, answers: 0, additional: 0 }
     }
 
     /// Returns how many records with data of this length still fit.
@@ -41,14 +46,38 @@ impl<'b> Reply<'b> {
 
     /// Adds a record for the name of the question. The caller has to check [`Self::room`].
     pub fn record(&mut self, rtype: u16, ttl: u32, data: &[u8]) {
-        let length = data.len() as u16;
         self.out.extend_from_slice(&QUESTION_NAME.to_be_bytes());
+        self.after_owner(rtype, ttl, data);
+        self.answers += 1;
+    }
+
+    /// Returns the length of the reply so far.
+    pub fn position(&self) -> usize {
+        self.out.len()
+    }
+
+    /// Adds a record to the additional section if it fits, after all answers. Its owner is the
+    /// uncompressed name at these positions of the reply.
+    pub fn additional(&mut self, owner: Range<usize>, rtype: u16, ttl: u32, data: &[u8]) {
+        let pointer = u16::try_from(owner.start).ok().filter(|at| at & POINTER == 0);
+        if self.room(data.len() + pointer.map_or(owner.len(), |_| 0)) == 0 {
+            return;
+        }
+        match pointer {
+            Some(at) => self.out.extend_from_slice(&(POINTER | at).to_be_bytes()),
+            None => self.out.extend_from_within(owner),
+        }
+        self.after_owner(rtype, ttl, data);
+        self.additional += 1;
+    }
+
+    fn after_owner(&mut self, rtype: u16, ttl: u32, data: &[u8]) {
+        let length = data.len() as u16;
         self.out.extend_from_slice(&rtype.to_be_bytes());
         self.out.extend_from_slice(&CLASS_IN.to_be_bytes());
         self.out.extend_from_slice(&ttl.to_be_bytes());
         self.out.extend_from_slice(&length.to_be_bytes());
         self.out.extend_from_slice(data);
-        self.answers += 1;
     }
 
     /// Sets the flag for missing records.
@@ -61,8 +90,9 @@ impl<'b> Reply<'b> {
         self.out[ANSWER_COUNT..ANSWER_COUNT + 2].copy_from_slice(&self.answers.to_be_bytes());
         if let Some(edns) = self.edns {
             push_opt(self.out, Rcode::NoError, edns.dnssec);
-            self.out[ADDITIONAL_AT + 1] = 1;
         }
+        let additional = self.additional + u16::from(self.edns.is_some());
+        self.out[ADDITIONAL_AT..HEADER].copy_from_slice(&additional.to_be_bytes());
     }
 }
 

@@ -9,6 +9,7 @@ mod forwarding;
 mod leaks;
 mod malformed;
 mod namespace;
+mod ports;
 mod resolving;
 mod serving;
 mod support;

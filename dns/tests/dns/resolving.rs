@@ -60,7 +60,7 @@ fn names_resolve_in_the_order_of_the_clients_networks() {
         ("web", HTTPS, "nodata"),
         ("web", PTR, "nodata"),
         ("web", ANY, "minimal"),
-        ("_http._tcp.web", SRV, "nodata"),
+        ("_http._tcp.web", SRV, "nxdomain"),
         ("_http._tcp.example.com", SRV, "forward"),
         // The name of a network exists without records, so that resolvers accept names below
         // it.

@@ -11,6 +11,7 @@ use weft_dns::{
     files::{Ipv6, Overrides, ResolvConf, upstreams_from_resolv_conf},
     forward::fuzzing,
     limits::{CACHE_TTL, QUERY_RECORDS, TCP_MAX, UDP_MAX, UDP_MIN, UPSTREAMS},
+    ports::{ListedPort, ListedService, ListedTask},
     remote_name_hash, reverse,
 };
 
@@ -20,11 +21,19 @@ const QUESTION: &[u8] = b"\x03www\x07example\x03com\x00\x00\x01\x00\x01";
 fn zones(synced: Synced) -> Zones {
     let ip = |text: &str| -> IpAddr { text.parse().expect("an address") };
     let many = (1..=200).map(|last| IpAddr::from([10, 0, 1, last])).collect();
-    let names = BTreeMap::from([
+    let mut names = BTreeMap::from([
         ("web".to_owned(), vec![ip("10.0.1.10"), ip("fd00:1::10")]),
         ("tasks.web".to_owned(), many),
         ("only6".to_owned(), vec![ip("fd00:1::6")]),
+        ("_p._tcp.web".to_owned(), Vec::new()),
     ]);
+    let tasks = (1..=60).map(|slot| {
+        let name = format!("{slot}.web");
+        names.insert(name.clone(), vec![IpAddr::from([10, 0, 1, slot])]);
+        ListedTask { name, slot: Some(slot.to_string()), ready: slot > 1 }
+    });
+    let ports = vec![ListedPort { labels: "_p._tcp".into(), number: 80, all_tasks: false }];
+    let web = std::sync::Arc::new(ListedService { ports, tasks: tasks.collect() });
     let reverse = BTreeMap::from([(ip("10.0.1.10"), "web.front".to_owned())]);
     let subnets = ["10.0.1.0/24", "fd00:1::/64"].map(|net| net.parse().expect("a subnet")).into();
     let front = NetworkNames {
@@ -33,6 +42,7 @@ fn zones(synced: Synced) -> Zones {
         subnets,
         names,
         reverse,
+        listed: [("web".to_owned(), vec![web])].into(),
         ..NetworkNames::default()
     };
     let elsewhere =
