@@ -44,6 +44,8 @@ const SERVICE: Shape = Object(&[
     ("deploy", DEPLOY),
     ("x-weft-drain-timeout", Text),
     ("x-weft-max-concurrent", Integer),
+    ("x-weft-named-ports", Short(short::assignments, &TEXTS)),
+    ("x-weft-prefer-near", Text),
     ("healthcheck", HEALTHCHECK),
     ("logging", Object(&[("driver", Text), ("options", PAIRS)])),
     ("networks", Short(short::pairs, &Named(&ATTACHMENT))),

@@ -40,13 +40,23 @@ pub(crate) fn pairs(node: &mut Node, _: &mut Checker<'_>) -> Result<()> {
 
 /// Converts a mapping of host names to a list of `NAME:ADDRESS`.
 pub(crate) fn hosts(node: &mut Node, checker: &mut Checker<'_>) -> Result<()> {
+    joined(node, ':', checker)
+}
+
+/// Converts a mapping to a list of `NAME=VALUE`.
+pub(crate) fn assignments(node: &mut Node, checker: &mut Checker<'_>) -> Result<()> {
+    joined(node, '=', checker)
+}
+
+/// Converts a mapping to a list with an item for each value of each key.
+fn joined(node: &mut Node, separator: char, checker: &mut Checker<'_>) -> Result<()> {
     let Value::Map(map) = &node.value else { return Ok(()) };
     let mut items = Vec::new();
     for (name, value) in map {
         let all =
             if value.items().is_empty() { std::slice::from_ref(value) } else { value.items() };
-        for ip in all {
-            items.push(checker.budget.text(ip, format!("{name}:{}", ip.text()))?);
+        for one in all {
+            items.push(checker.budget.text(one, format!("{name}{separator}{}", one.text()))?);
         }
     }
     node.value = Value::List(items);

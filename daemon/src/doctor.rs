@@ -13,6 +13,7 @@ use std::{
 
 use futures::future::{BoxFuture, FutureExt as _, join_all};
 use tonic::Status;
+use weft_docker_types::text::time::go_duration;
 use weft_identity::{HostPort, LiveIdentity};
 use weft_manager::{api, manager::Manager};
 use weft_model::{State, Time, object::NodeState, spec::Role};
@@ -293,7 +294,7 @@ fn quorum(
         away: away
             .map(|node| {
                 let name = node.description.hostname.clone();
-                (name, node.state.word().to_owned(), now.since(node.since), node.message.clone())
+                (name, node.state.word().to_owned(), now.since(node.since), why_away(node))
             })
             .collect(),
         refused: refused.collect(),
@@ -319,6 +320,14 @@ fn nearly_full(state: &State) -> Vec<(String, u128, u128)> {
         few.then(|| (network.spec.name.clone(), found.free(), found.size))
     });
     found.collect()
+}
+
+/// Returns the reason for the state of a node that does not answer, and how long its tasks wait.
+fn why_away(node: &weft_model::Node) -> String {
+    let waits = node.state == NodeState::Silent && !node.is_stopped();
+    let Some(time) = node.spec.down_after.filter(|_| waits) else { return node.message.clone() };
+    let time = go_duration(time.as_nanos().try_into().unwrap_or_default());
+    format!("{}; its tasks are replaced only after {time} (--down-after)", node.message)
 }
 
 /// Returns the settings with an address that the host lacks and that nothing waits for: `--ip`, and

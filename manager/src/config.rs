@@ -42,7 +42,7 @@ pub struct ManagerTimings {
     pub heartbeat: Duration,
     /// Time without a heartbeat after which a node's tasks are removed from load balancing and DNS.
     pub silent: Duration,
-    /// Time without a heartbeat after which a node's tasks are replaced.
+    /// Time without a heartbeat after which a node's tasks are replaced, unless its spec has one.
     pub down: Duration,
     /// Time for which changes are collected and handled together.
     pub debounce: Duration,

@@ -5,6 +5,7 @@
 //! sent as keyed hashes, so that the node can tell that a name exists without learning it.
 
 mod change;
+mod discovery;
 mod group;
 mod ingress;
 mod items;
@@ -24,6 +25,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::{
     change::{Change, Patch},
+    discovery::{Site, UnplacedItem},
     group::Group,
     ingress::GatewayItem,
     items::Items,
@@ -38,7 +40,9 @@ use crate::{
     root::RootsItem,
     schema::is_default,
     secret::{SecretData, SecretVersion},
-    spec::{Driver, EndpointMode, IpvlanMode, MacvlanMode, Role, Scope, ServicePort},
+    spec::{
+        Driver, EndpointMode, IpvlanMode, MacvlanMode, NamedPort, Near, Role, Scope, ServicePort,
+    },
     stack,
     state::State,
     task_state::{Desired, TaskState},
@@ -59,6 +63,8 @@ pub enum Key {
     Peer(NodeId),
     /// A member of one of these networks, on any node.
     Endpoint(AttachmentId),
+    /// A future member of one of these networks.
+    Unplaced(AttachmentId),
     Task(TaskId),
     /// Content of a secret or config that a starting task of the node needs.
     Secret(SecretVersion),
@@ -78,6 +84,7 @@ pub enum Item {
     Service(Arc<ServiceItem>),
     Peer(PeerItem),
     Endpoint(EndpointItem),
+    Unplaced(UnplacedItem),
     Task(Arc<Task>),
     /// The content, or the reason why there is none. Never written to the node's disk.
     Secret(Result<SecretData, String>),
@@ -130,6 +137,9 @@ pub struct NodeItem {
     /// The volumes that are bound to the node.
     #[serde(default, skip_serializing_if = "is_default")]
     pub volumes: BTreeMap<String, VolumeMark>,
+    /// Endpoints with one of these [sites](EndpointItem::site) are near.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub sites: BTreeSet<Site>,
 }
 
 /// WireGuard keys of the receiving node.
@@ -253,6 +263,11 @@ pub struct ServiceItem {
     pub endpoint_mode: EndpointMode,
     /// Aliases and virtual addresses on each of the node's networks.
     pub networks: BTreeMap<NetworkId, ServiceNames>,
+    /// Ports for SRV records.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub ports: Vec<NamedPort>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub prefer_near: Option<Near>,
 }
 
 /// Aliases and virtual addresses of a service on one network.
@@ -288,6 +303,13 @@ pub struct EndpointItem {
     /// Whether the endpoint is a task whose container is started but not ready yet.
     #[serde(default, skip_serializing_if = "is_default")]
     pub starting: bool,
+    /// Whether the endpoint is a task that should run, of a service with named ports. Its names exist
+    /// whatever its state.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub expected: bool,
+    /// Place of the endpoint, if its service prefers near tasks.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub site: Option<Site>,
     /// On an ingress network: the IPv4 subnets of the task's other overlays. The task cannot answer
     /// a client that has an address in one of them.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -328,6 +350,8 @@ fn service_item(service: &Service, is_known: impl Fn(NetworkId) -> bool) -> (Key
         stack: stack::name(&service.spec.labels).map(str::to_owned),
         endpoint_mode: service.spec.endpoint_mode,
         networks: networks.collect(),
+        ports: service.spec.listed_ports(),
+        prefer_near: service.spec.prefer_near.clone(),
     };
     (Key::Service(service.id), Item::Service(Arc::new(item)))
 }
@@ -356,6 +380,7 @@ impl State {
                 number: own.number,
                 tunnel: tunnel.map(|tunnel| TunnelItem { generations: tunnel.generations() }),
                 volumes: self.bindings_to(node).map(|it| (it.name.clone(), it.mark)).collect(),
+                sites: self.sites(own),
             };
             items.insert(Key::Node, Item::Node(item));
             self.add_networks(node, &mut items);
@@ -481,6 +506,8 @@ impl State {
             ports: Vec::new(),
             silent,
             starting,
+            expected: self.expected_task(attachment.holder).is_some(),
+            site: service.and_then(|service| self.site(service, node)),
             other_subnets: Vec::new(),
         })
     }

@@ -86,11 +86,12 @@ const REPEATED: &str = "NodeDescription";
 
 /// Fields of assignments that a node of an earlier release skips without harm: it then behaves as
 /// that release always has. They are derived, and never in the log.
-const ADVISORY: [(&str, &str); 4] = [
+const ADVISORY: [(&str, &str); 5] = [
     ("EndpointItem", "other_subnets"),
     ("ClusterItem", "manager_ids"),
     ("EndpointItem", "starting"),
     ("ServiceItem", "stack"),
+    ("ServiceItem", "ports"),
 ];
 
 type Schema = BTreeMap<&'static str, BTreeSet<(&'static str, &'static str)>>;

@@ -1,5 +1,7 @@
 //! `weft node ...`
 
+use std::time::Duration;
+
 use clap::{ArgGroup, Args, Subcommand};
 use weft_docker_types::values;
 
@@ -55,7 +57,7 @@ pub struct NodePsArgs {
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("change").required(true).multiple(true)
-    .args(["availability", "role", "label_add", "label_rm", "rotate_key"]))]
+    .args(["availability", "role", "label_add", "label_rm", "down_after", "rotate_key"]))]
 pub struct NodeUpdateArgs {
     /// Availability of the node
     #[arg(long, value_enum)]
@@ -69,6 +71,10 @@ pub struct NodeUpdateArgs {
     /// Remove a node label by its key
     #[arg(long, value_name = "K")]
     pub label_rm: Vec<String>,
+    /// Time without a heartbeat after which the node is down and its tasks are replaced: 5s to 24h,
+    /// or "default" for 8s
+    #[arg(long, value_name = "DURATION", value_parser = values::duration_or_default)]
+    pub down_after: Option<Duration>,
     /// Rotate the WireGuard key of the node without packet loss
     #[arg(long)]
     pub rotate_key: bool,

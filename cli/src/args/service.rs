@@ -74,6 +74,10 @@ pub struct Settings {
     /// ports or a virtual IP, otherwise 0s]
     #[arg(long, value_name = "DURATION", value_parser = values::duration)]
     pub drain_timeout: Option<Duration>,
+    /// Keep connections on the client's node (node), or among the nodes that have its value of a
+    /// label, while a task serves there; none turns this off
+    #[arg(long, value_name = "node|LABEL", value_parser = values::prefer_near)]
+    pub prefer_near: Option<String>,
     /// Container hostname
     #[arg(long)]
     pub hostname: Option<String>,
@@ -150,6 +154,10 @@ pub struct ServiceCreateArgs {
     /// and proxy-protocol=v2
     #[arg(short, long, value_name = "PORT", value_parser = values::port::publish)]
     pub publish: Vec<values::port::Ports>,
+    /// List the tasks in DNS under _NAME._PROTOCOL.SERVICE (SRV); with ",all" after the port, also
+    /// those that are not healthy
+    #[arg(long, value_name = "NAME=PORT[/PROTOCOL]", value_parser = values::named_port::parse)]
+    pub named_port: Vec<v1::NamedPort>,
     /// Placement constraints, such as node.labels.zone==a
     #[arg(long, value_name = "EXPR", value_parser = values::constraint)]
     pub constraint: Vec<String>,
@@ -271,6 +279,12 @@ pub struct ServiceChanges {
     /// Remove a published port by its target port, or by PORT:TARGET
     #[arg(long, value_name = "PORT", value_parser = values::port::publish)]
     pub publish_rm: Vec<values::port::Ports>,
+    /// Add or update a named port
+    #[arg(long, value_name = "NAME=PORT[/PROTOCOL]", value_parser = values::named_port::parse)]
+    pub named_port_add: Vec<v1::NamedPort>,
+    /// Remove a named port
+    #[arg(long, value_name = "NAME[/PROTOCOL]", value_parser = values::named_port::selector)]
+    pub named_port_rm: Vec<v1::NamedPort>,
     /// Add or update a placement constraint
     #[arg(long, value_name = "EXPR", value_parser = values::constraint)]
     pub constraint_add: Vec<String>,

@@ -179,7 +179,7 @@ async fn ps(client: &Client, args: &NodePsArgs, context: &mut Context<'_>) -> Re
 /// Returns whether the flags change the node's spec.
 fn has_spec_changes(args: &NodeUpdateArgs) -> bool {
     let labels = args.label_add.len() + args.label_rm.len();
-    args.availability.is_some() || args.role.is_some() || labels > 0
+    args.availability.is_some() || args.role.is_some() || args.down_after.is_some() || labels > 0
 }
 
 async fn rotate_key(client: &Client, name: &str) -> Result {
@@ -189,7 +189,7 @@ async fn rotate_key(client: &Client, name: &str) -> Result {
 }
 
 fn request(args: NodeUpdateArgs) -> v1::UpdateNodeRequest {
-    v1::UpdateNodeRequest {
+    let mut request = v1::UpdateNodeRequest {
         node: args.node,
         version: 0,
         availability: args.availability.map(|value| availability(value).into()),
@@ -198,7 +198,19 @@ fn request(args: NodeUpdateArgs) -> v1::UpdateNodeRequest {
         label_rm: args.label_rm,
         request_id: request_id(),
         ..Default::default()
+    };
+    // A manager of an earlier release refuses an unknown path, but would skip an unknown field.
+    if let Some(time) = args.down_after {
+        request.spec = Some(v1::NodeSpec {
+            role: request.role.unwrap_or_default(),
+            availability: request.availability.unwrap_or_default(),
+            down_after: Some(weft_docker_types::protobuf::duration(time)),
+            ..Default::default()
+        });
+        let paths = ["role", "availability", "down_after"].map(String::from).into();
+        request.update_mask = Some(weft_proto::well_known::FieldMask { paths });
     }
+    request
 }
 
 async fn update(

@@ -1,6 +1,6 @@
-//! Changes to the published ports of a service.
+//! Changes to the published and the named ports of a service.
 
-use weft_docker_types::values::port::Ports;
+use weft_docker_types::{text::escape::what, values::port::Ports};
 use weft_model::spec::SERVICE_PORTS_MAX;
 use weft_proto::v1;
 
@@ -45,4 +45,22 @@ fn replaces(new: &v1::ServicePort, old: &v1::ServicePort) -> bool {
     (&new.protocol, new.published_port) == (&old.protocol, old.published_port)
         && (new.published_port != 0 || new.target_port == old.target_port)
         && (new.host_ip == old.host_ip || new.host_ip.is_empty() || old.host_ip.is_empty())
+}
+
+/// Removes named ports, and adds others in the place of those with the same name and protocol.
+pub(super) fn change_named(
+    ports: &mut Vec<v1::NamedPort>,
+    add: &[v1::NamedPort],
+    remove: &[v1::NamedPort],
+) -> Result {
+    let selects = |given: &v1::NamedPort, port: &v1::NamedPort| {
+        given.name == port.name && (given.protocol.is_empty() || given.protocol == port.protocol)
+    };
+    if let Some(unknown) = remove.iter().find(|it| !ports.iter().any(|port| selects(it, port))) {
+        let flag = what("--named-port-rm", &unknown.name);
+        return Err(CliError::refused(flag, "the service has no such named port"));
+    }
+    ports.retain(|port| !remove.iter().chain(add).any(|given| selects(given, port)));
+    ports.extend_from_slice(add);
+    Ok(())
 }

@@ -244,13 +244,21 @@ fn update_request(
     spec: v1::ServiceSpec,
     force: bool,
 ) -> v1::UpdateServiceRequest {
+    // `*` alone does not clear these fields, and a manager that lacks them refuses their paths.
+    let old = before.spec.as_ref();
+    let paths = [
+        ("*", true),
+        ("named_ports", old.is_some_and(|old| old.named_ports != spec.named_ports)),
+        ("prefer_near", old.is_some_and(|old| old.prefer_near != spec.prefer_near)),
+    ];
+    let paths = paths.into_iter().filter(|(_, named)| *named).map(|(path, _)| path.to_owned());
     v1::UpdateServiceRequest {
         service: before.id.clone(),
         version: before.meta.as_ref().map_or(0, |meta| meta.version),
         spec: Some(spec),
         force,
         refuse_if_stuck: false,
-        update_mask: Some(FieldMask { paths: vec!["*".to_owned()] }),
+        update_mask: Some(FieldMask { paths: paths.collect() }),
         request_id: request_id(),
     }
 }

@@ -46,6 +46,7 @@ pub fn create(args: &ServiceCreateArgs, name: &str) -> Result<v1::ServiceSpec> {
         mode: Some(v1::ServiceMode { mode: Some(mode) }),
         networks: args.network.clone(),
         ports: publish::all(&args.publish),
+        named_ports: args.named_port.clone(),
         placement: is_placed.then(|| v1::Placement {
             constraints: args.constraint.clone(),
             max_replicas_per_node: 0,
@@ -54,6 +55,7 @@ pub fn create(args: &ServiceCreateArgs, name: &str) -> Result<v1::ServiceSpec> {
         // `settings` sets these, for `update` too.
         endpoint_mode: 0,
         drain_timeout: None,
+        prefer_near: String::new(),
         restart: None,
         reservations: None,
         update: None,
@@ -171,6 +173,9 @@ fn settings(spec: &mut v1::ServiceSpec, given: &Settings) -> Result {
     if let Some(timeout) = given.drain_timeout {
         spec.drain_timeout = Some(duration(timeout));
     }
+    if let Some(near) = &given.prefer_near {
+        spec.prefer_near.clone_from(near);
+    }
     if let Some(mode) = given.endpoint_mode {
         spec.set_endpoint_mode(match mode {
             EndpointModeArg::Vip => v1::EndpointMode::Vip,
@@ -280,6 +285,7 @@ pub fn update(
         list(&mut placement.preferences, &args.placement_pref_add, &args.placement_pref_rm);
     }
     publish::change(&mut spec.ports, &args.publish_add, &args.publish_rm)?;
+    publish::change_named(&mut spec.named_ports, &args.named_port_add, &args.named_port_rm)?;
     labels(&mut spec.labels, &args.label_add, &args.label_rm);
     let container = spec.container.get_or_insert_default();
     update_container(container, args)?;

@@ -57,6 +57,12 @@ impl Converter<'_> {
             "restart" => spec.restart = Some(deploy::restart(node)?),
             "x-weft-drain-timeout" => spec.drain_timeout = Some(node.parse(duration)?),
             "x-weft-max-concurrent" => deploy::max_concurrent(spec, node)?,
+            "x-weft-prefer-near" => spec.prefer_near = node.parse(values::prefer_near)?,
+            "x-weft-named-ports" => {
+                spec.named_ports = node.parse_items(values::named_port::parse)?;
+                let ends = Vec::from_iter(1..=spec.named_ports.len());
+                validate_items(spec, node, &ends, |spec, end| spec.named_ports.truncate(end))?;
+            }
             "ports" => {
                 let mut ends = Vec::new();
                 for port in node.items() {

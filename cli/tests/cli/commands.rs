@@ -24,6 +24,7 @@ fn node(digit: &str, name: &str, state: NodeState, leader: Option<bool>) -> Node
             role: if leader.is_some() { Role::Manager } else { Role::Worker }.into(),
             availability: Availability::Active.into(),
             labels: [("zone".to_owned(), "a".to_owned())].into(),
+            ..Default::default()
         }),
         hostname: name.into(),
         state: state.into(),

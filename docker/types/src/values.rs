@@ -1,6 +1,7 @@
 //! Parsers for single values. Errors say what is wrong with the value.
 
 pub mod mount;
+pub mod named_port;
 pub mod port;
 mod quantity;
 pub mod run;
@@ -55,6 +56,16 @@ pub fn boolean(text: &str) -> Result<bool, String> {
         "0" | "f" | "false" => Ok(false),
         _ => Err("expected true or false".into()),
     }
+}
+
+/// Parses the value of `--prefer-near`; `none` becomes the empty text. The managers check the rest.
+pub fn prefer_near(text: &str) -> Result<String, String> {
+    Ok(if text.eq_ignore_ascii_case("none") { String::new() } else { text.to_owned() })
+}
+
+/// Parses a duration; `default` becomes 0.
+pub fn duration_or_default(text: &str) -> Result<Duration, String> {
+    if text.eq_ignore_ascii_case("default") { Ok(Duration::ZERO) } else { duration(text) }
 }
 
 /// Parses `K=V` with a non-empty key.

@@ -6,7 +6,7 @@ use weft_proto::{
     convert::{
         mask::{given, merge, unset_newer_fields},
         node::{self, availability_of, role_of},
-        service,
+        service, value,
     },
     v1::{self, UpdateNodeRequest, UpdateServiceRequest},
 };
@@ -22,6 +22,7 @@ pub(super) fn service(
             if mask.paths != ["*"] {
                 merged = merge("ServiceSpec", &current(), &merged, mask)?;
             }
+            keep_unnamed(&mut merged, present, &mask.paths);
             // Clients that use masks can send 0 explicitly, so a missing value means the default.
             if let Some(update) = &mut merged.update {
                 update.parallelism.get_or_insert(1);
@@ -37,6 +38,18 @@ pub(super) fn service(
         next.mode = current().mode;
     }
     Ok(next)
+}
+
+/// Keeps the fields that the command line of 0.2.0 leaves out although it sends the mask `*`. Only a
+/// mask that names them clears them.
+fn keep_unnamed(new: &mut v1::ServiceSpec, present: &ServiceSpec, paths: &[String]) {
+    let is_unnamed = |field: &str| !paths.iter().any(|path| path == field);
+    if new.named_ports.is_empty() && !present.named_ports.is_empty() && is_unnamed("named_ports") {
+        new.named_ports = service::spec(present).named_ports;
+    }
+    if new.prefer_near.is_empty() && is_unnamed("prefer_near") {
+        new.prefer_near.extend(present.prefer_near.iter().map(ToString::to_string));
+    }
 }
 
 /// Copies the fields that clients of 0.1.0 do not know and therefore leave out.
@@ -60,6 +73,9 @@ pub(super) fn node(present: &NodeSpec, request: &UpdateNodeRequest) -> Result<No
             let new = new.clone().unwrap_or_default();
             let merged = merge("NodeSpec", &node::spec(present), &new, mask)?;
             next.labels = merged.labels;
+            next.down_after = value::span(Field::DownAfter, merged.down_after.as_ref())?
+                .filter(|time| !time.is_zero());
+            next.check_down_after()?;
             (Some(merged.availability), Some(merged.role))
         }
         (None, Some(_)) => {
@@ -86,7 +102,7 @@ pub(super) fn node(present: &NodeSpec, request: &UpdateNodeRequest) -> Result<No
 
 #[cfg(test)]
 mod tests {
-    use weft_model::spec::{ContainerSpec, Role};
+    use weft_model::spec::{ContainerSpec, NamedPort, Near, Protocol, Role};
     use weft_proto::well_known::FieldMask;
 
     use super::*;
@@ -115,6 +131,25 @@ mod tests {
         }
         let force = UpdateServiceRequest { force: true, ..Default::default() };
         assert_eq!(service(&present, &force).unwrap(), service::spec(&present));
+    }
+
+    #[test]
+    fn only_a_mask_that_names_them_clears_the_fields_that_0_2_0_lacks() {
+        let plain = ServiceSpec::replicated("web", 4, ContainerSpec::new("i", &[]));
+        let port =
+            NamedPort { name: "peer".into(), protocol: Protocol::Tcp, port: 1, all_tasks: false };
+        let present =
+            ServiceSpec { named_ports: vec![port], prefer_near: Some(Near::Node), ..plain.clone() };
+        for (paths, expected) in [
+            (&[][..], &present),
+            (&["*"][..], &present),
+            (&["*", "named_ports", "prefer_near"][..], &plain),
+            (&["named_ports", "prefer_near"][..], &plain),
+        ] {
+            let (spec, update_mask) = (Some(service::spec(&plain)), mask(paths));
+            let request = UpdateServiceRequest { spec, update_mask, ..Default::default() };
+            assert_eq!(service(&present, &request).unwrap(), service::spec(expected), "{paths:?}");
+        }
     }
 
     #[test]

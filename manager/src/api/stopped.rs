@@ -43,7 +43,7 @@ pub(super) async fn take(
     for command in report_commands(&state, id, reports.reports) {
         core.write(vec![command]).await?;
     }
-    let limit = cluster.spec.daemon_grace().max(core.timings.down);
+    let limit = cluster.spec.daemon_grace().max(node.spec.down_after.unwrap_or(core.timings.down));
     let passed = match node.state {
         NodeState::Silent => core.clock.now().since(node.since),
         NodeState::Unknown | NodeState::Ready | NodeState::Down => Duration::ZERO,

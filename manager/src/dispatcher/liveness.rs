@@ -36,7 +36,8 @@ pub struct Verdict {
 }
 
 impl Liveness {
-    /// Starts with a new leader: a node is silent after `silent` and down after `down`.
+    /// Starts with a new leader: a node is silent after `silent`, and down after `down` unless it
+    /// has a time of its own.
     pub fn new(silent: Duration, down: Duration) -> Self {
         let (unreachable, stopped) = Default::default();
         Self { silent, down, known: BTreeMap::new(), unreachable, stopped }
@@ -91,11 +92,12 @@ impl Liveness {
         let known = if on_the_way { known + self.silent } else { known };
         let last = heard.map_or(known, |heard| heard.max(known));
         let away = now.saturating_duration_since(last);
-        if away >= self.down {
+        let down = node.spec.down_after.unwrap_or(self.down);
+        if away >= down {
             let why = if node.is_stopped() { STOPPED } else { NO_HEARTBEAT };
             return (Some((NodeState::Down, why.to_owned())), None);
         }
-        let until = Some(last + if away >= self.silent { self.down } else { self.silent });
+        let until = Some(last + if away >= self.silent { down } else { self.silent });
         let silent = match node.state {
             NodeState::Unknown | NodeState::Ready | NodeState::Silent => away >= self.silent,
             // Only a heartbeat makes a node ready again.

@@ -46,8 +46,9 @@ impl State {
             Group::Cluster => self.cluster_item(&ServiceLabels::of(self)).into_iter().collect(),
             Group::Members(network) => self
                 .attachments_to(network)
-                .filter_map(|it| {
-                    Some((Key::Endpoint(it.id), Item::Endpoint(self.endpoint_item(it)?)))
+                .filter_map(|it| match self.endpoint_item(it) {
+                    Some(item) => Some((Key::Endpoint(it.id), Item::Endpoint(item))),
+                    None => Some((Key::Unplaced(it.id), Item::Unplaced(self.unplaced_item(it)?))),
                 })
                 .collect(),
             Group::Services(network) => {

@@ -10,7 +10,9 @@ mod image;
 mod log;
 mod mount;
 mod name;
+mod named_port;
 mod namespace;
+mod near;
 mod network;
 mod node;
 mod option;
@@ -41,7 +43,9 @@ pub use mount::{
     check_volume_driver, check_volume_name,
 };
 pub use name::{check_device, check_label_count, check_name, check_new_device, escape};
+pub use named_port::NamedPort;
 pub use namespace::Namespace;
+pub use near::Near;
 pub use network::{Driver, NetworkSpec, Scope};
 pub use node::{Availability, NodeSpec, Role};
 pub use option::{IpvlanMode, MacvlanMode};

@@ -1,8 +1,15 @@
 //! Operator settings of a node.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::RangeInclusive, time::Duration};
 
 use serde::{Deserialize, Serialize};
+
+use super::{Field, Invalid};
+use crate::schema::is_default;
+
+/// Limits of [`NodeSpec::down_after`]. A node is silent after 3 s, and may need 2 s more to
+/// reconnect.
+const DOWN_AFTER: RangeInclusive<Duration> = Duration::from_secs(5)..=Duration::from_secs(86_400);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Role {
@@ -52,4 +59,18 @@ pub struct NodeSpec {
     pub availability: Availability,
     /// Labels for placement constraints.
     pub labels: BTreeMap<String, String>,
+    /// Time without a heartbeat after which the node is down; `None`: that of the cluster.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub down_after: Option<Duration>,
+}
+
+impl NodeSpec {
+    /// Validates [`Self::down_after`].
+    pub fn check_down_after(&self) -> Result<(), Invalid> {
+        let Some(time) = self.down_after.filter(|time| !DOWN_AFTER.contains(time)) else {
+            return Ok(());
+        };
+        Err(Invalid::new(Field::DownAfter, format!("{time:?}"), "must be from 5s to 24h")
+            .hint("--down-after default restores the time of the cluster"))
+    }
 }

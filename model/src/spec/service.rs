@@ -5,8 +5,9 @@ use std::{collections::BTreeMap, time::Duration};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Constraint, ContainerSpec, FailureAction, Field, Invalid, ServicePort, UpdateConfig,
-    check_label_count, check_name, port::check_ports, update::check_delay,
+    Constraint, ContainerSpec, FailureAction, Field, Invalid, NamedPort, Near, ServicePort,
+    UpdateConfig, check_label_count, check_name, named_port, port::check_ports,
+    update::check_delay,
 };
 use crate::{id::NetworkId, schema::is_default};
 
@@ -158,6 +159,11 @@ pub struct ServiceSpec {
     /// See [`Self::drains_for`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub drain_timeout: Option<Duration>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub named_ports: Vec<NamedPort>,
+    /// The tasks that get the connections of a client, as long as one of them serves.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub prefer_near: Option<Near>,
     pub restart: RestartPolicy,
     pub placement: Placement,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -189,6 +195,8 @@ impl ServiceSpec {
             endpoint_mode: EndpointMode::Vip,
             ports: Vec::new(),
             drain_timeout: None,
+            named_ports: Vec::new(),
+            prefer_near: None,
             restart: RestartPolicy::default(),
             placement: Placement::default(),
             reservations: Reservations::default(),
@@ -222,6 +230,8 @@ impl ServiceSpec {
             mode: _,
             endpoint_mode: _,
             drain_timeout: _,
+            named_ports: _,
+            prefer_near: _,
             restart: _,
             rollback: _,
             update: _,
@@ -234,6 +244,17 @@ impl ServiceSpec {
             && *placement == other.placement
             && *reservations == other.reservations
             && *force_update == other.force_update
+    }
+
+    /// Returns the ports that DNS lists: the named ones, and published ones with a suitable name.
+    pub fn listed_ports(&self) -> Vec<NamedPort> {
+        named_port::listed(&self.named_ports, &self.ports)
+    }
+
+    /// Returns whether there are [listed ports](Self::listed_ports).
+    pub fn lists_ports(&self) -> bool {
+        !self.named_ports.is_empty()
+            || self.ports.iter().any(|it| named_port::named_by(it).is_some())
     }
 
     /// Returns whether the tasks are on an ingress network.
@@ -272,6 +293,7 @@ impl ServiceSpec {
         self.check_updates()?;
         check_delay(Field::DrainTimeout, self.drain_timeout.unwrap_or_default())?;
         check_ports(&self.ports, self.container.host_network)?;
+        named_port::check_named_ports(&self.named_ports, self.container.host_network)?;
         self.check_networks()
     }
 

@@ -205,7 +205,7 @@ fn tries() -> impl Strategy<Value = Try> {
             Command::AddNode { node: new_node(number, host, role), secret }
         }),
         (few(), role(), availability).prop_map(|(number, role, availability)| {
-            let spec = NodeSpec { role, availability, labels: Default::default() };
+            let spec = NodeSpec { role, availability, ..NodeSpec::default() };
             Command::UpdateNode { id: node(number), expect: None, spec }
         }),
         (few(), 1u8..6).prop_map(|(number, host)| Command::DescribeNode {

@@ -1,4 +1,4 @@
-//! Conversion of the published ports of services.
+//! Conversion of the published and the named ports of services.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -7,7 +7,7 @@ use std::{
 
 use weft_model::{
     Node, State, Task, TaskState,
-    spec::{Field, Invalid, InvalidWord, Protocol, PublishMode, ServicePort},
+    spec::{Field, Invalid, InvalidWord, NamedPort, Protocol, PublishMode, ServicePort},
 };
 
 use crate::v1;
@@ -51,6 +51,23 @@ pub fn port(port: &ServicePort) -> v1::ServicePort {
 pub fn spec(given: &ServicePort) -> v1::ServicePort {
     let published_port = if given.automatic { 0 } else { given.published.into() };
     v1::ServicePort { published_port, ..port(given) }
+}
+
+pub(super) fn named(port: &NamedPort) -> v1::NamedPort {
+    let NamedPort { name, protocol, port, all_tasks } = port.clone();
+    v1::NamedPort { name, port: port.into(), protocol: protocol.to_string(), all_tasks }
+}
+
+pub(super) fn named_of(wire: &v1::NamedPort) -> Result<NamedPort, Invalid> {
+    let v1::NamedPort { name, port, protocol, all_tasks } = wire;
+    let invalid = |reason: String| Invalid::new(Field::NamedPort, name, reason);
+    let protocol = match protocol.as_str() {
+        "" => Protocol::Tcp,
+        word => word.parse().map_err(|why| invalid(format!("the protocol {why}")))?,
+    };
+    let port =
+        u16::try_from(*port).map_err(|_| invalid("the port must be from 1 to 65535".into()))?;
+    Ok(NamedPort { name: name.to_ascii_lowercase(), protocol, port, all_tasks: *all_tasks })
 }
 
 /// Returns the ports in host mode of a running task.

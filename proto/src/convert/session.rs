@@ -136,6 +136,7 @@ mod tests {
             number: 7,
             tunnel: Some(TunnelItem { generations: vec![2, 1] }),
             volumes: Default::default(),
+            sites: Default::default(),
         };
         let task = TaskId::from_bytes([1; 32]);
         let update = AssignmentsUpdate {

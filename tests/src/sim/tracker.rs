@@ -75,6 +75,7 @@ impl Facts {
                     | Key::Network(_)
                     | Key::Service(_)
                     | Key::Endpoint(_)
+                    | Key::Unplaced(_)
                     | Key::Task(_)
                     | Key::Secret(_)
                     | Key::TaskSecret(..)

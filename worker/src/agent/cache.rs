@@ -256,7 +256,14 @@ mod tests {
             let mut id = [0; 32];
             id[..2].copy_from_slice(&number.to_be_bytes());
             let (name, endpoint_mode) = (format!("s{number}"), EndpointMode::Vip);
-            let item = ServiceItem { name, stack: None, endpoint_mode, networks: [].into() };
+            let item = ServiceItem {
+                name,
+                stack: None,
+                endpoint_mode,
+                networks: [].into(),
+                ports: Vec::new(),
+                prefer_near: None,
+            };
             (Key::Service(ServiceId::from_bytes(id)), Item::Service(item.into()))
         };
         Assignments { revision, items: numbers.map(service).collect() }

@@ -187,6 +187,7 @@ mod tests {
             number: 1,
             tunnel: Some(TunnelItem { generations: generations.to_vec() }),
             volumes: Default::default(),
+            sites: Default::default(),
         };
         Assignments { revision, items: [(On::Node, Item::Node(node))].into() }
     }

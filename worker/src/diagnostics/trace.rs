@@ -16,7 +16,7 @@ use nix::sched::{CloneFlags, setns};
 use weft_model::{
     ServiceId,
     assignments::{EndpointItem, Visibility},
-    spec::Protocol,
+    spec::{EndpointMode, Near, Protocol},
 };
 use weft_proto::v1::TraceHop;
 
@@ -82,23 +82,27 @@ impl Trace<'_> {
 
         let Some((own, service)) = own.and_then(|own| Some((own, self.service_at(own, first)?)))
         else {
+            hops.extend(own.and_then(|own| self.preference(own, self.listing(destination, own)?)));
             hops.extend(self.targets(own, &addresses));
             return Ok(());
         };
-        let tasks = self
+        let ready = self
             .members(own)
             .filter(|it| it.service == Some(service) && it.visible == Visibility::Shown);
-        let tasks: Vec<_> = tasks
+        let (far, used): (Vec<_>, Vec<_>) = ready.partition(|it| self.assigned.is_passed_over(it));
+        let tasks: Vec<_> = used
+            .iter()
             .flat_map(|it| it.addresses.clone())
             .filter(|it| it.is_ipv4() == first.is_ipv4())
             .collect();
         let name = self.assigned.service(service).map_or("", |service| &service.name);
-        let text =
-            format!("{first} is the virtual address of {name}; ready tasks: {}", tasks.len());
+        let count = tasks.len() + far.len();
+        let text = format!("{first} is the virtual address of {name}; ready tasks: {count}");
         if tasks.is_empty() {
             return Err(failed("service", text, format!("weft service ps {name}")));
         }
         hops.push(passed("service", text));
+        hops.extend(self.preference(own, service));
         hops.extend(self.targets(Some(own), &tasks));
         if hops.iter().all(|hop| !hop.failed) {
             hops.push(self.target("virtual address ", first, &self.probe(first)));
@@ -117,6 +121,33 @@ impl Trace<'_> {
         let list: Vec<_> = addresses.iter().map(ToString::to_string).collect();
         hops.push(passed("name", format!("{name} is {} ({origin})", list.join(", "))));
         Ok(addresses)
+    }
+
+    /// Returns the service in dnsrr mode that has this name on the network of `own`.
+    fn listing(&self, name: &str, own: &EndpointItem) -> Option<ServiceId> {
+        self.assigned.services().find_map(|(id, service)| {
+            let mut names =
+                service.networks.get(&own.network)?.aliases.iter().chain([&service.name]);
+            let is_named = names.any(|it| it.eq_ignore_ascii_case(name.trim_end_matches('.')));
+            (is_named && service.endpoint_mode == EndpointMode::Dnsrr).then_some(id)
+        })
+    }
+
+    /// Says which tasks get the connections, if the service prefers near ones.
+    fn preference(&self, own: &EndpointItem, id: ServiceId) -> Option<TraceHop> {
+        let service = self.assigned.service(id)?;
+        let place = match service.prefer_near.as_ref()? {
+            Near::Node => "on this node".to_owned(),
+            Near::Label(key) => format!("on nodes with this node's value of the label {key}"),
+        };
+        let ready = self
+            .members(own)
+            .filter(|it| it.service == Some(id) && it.visible == Visibility::Shown);
+        let found = match ready.filter(|it| self.assigned.is_near(it)).count() {
+            0 => "none is ready there, so all are used".to_owned(),
+            count => format!("ready there: {count}"),
+        };
+        Some(passed("service", format!("{} prefers tasks {place}; {found}", service.name)))
     }
 
     fn is_here(&self, endpoint: &EndpointItem) -> bool {

@@ -13,7 +13,7 @@ use weft_model::{
     Assignments, AttachmentId, NetworkId, NodeId, ServiceId, Task, TaskId,
     assignments::{
         ClusterItem, EndpointItem, Item, Key, NetworkItem, NodeItem, PeerItem, Segment,
-        ServiceItem, ServiceItems, Visibility,
+        ServiceItem, ServiceItems, UnplacedItem,
     },
     object::{ExternalAttachment, Holder},
 };
@@ -24,8 +24,10 @@ use weft_overlay::{
 mod ingress;
 mod local;
 mod names;
+mod near;
 pub mod own;
 mod policy;
+mod ports;
 mod services;
 mod silent;
 mod tunnel;
@@ -99,6 +101,8 @@ pub struct AssignmentIndex<'a> {
     pub networks: BTreeMap<NetworkId, &'a NetworkItem>,
     /// Members of these networks.
     pub endpoints: BTreeMap<AttachmentId, &'a EndpointItem>,
+    /// Tasks on these networks that have names, but no node yet.
+    unplaced: Vec<&'a UnplacedItem>,
     /// Nodes that share an encrypted network with this one.
     pub peers: BTreeMap<NodeId, &'a PeerItem>,
     pub tasks: BTreeMap<TaskId, &'a Task>,
@@ -106,7 +110,7 @@ pub struct AssignmentIndex<'a> {
     /// Items of the services; there may be too many to index them each time.
     services: Option<&'a ServiceItems>,
     /// Addresses of the tasks that take part in DNS and VIPs.
-    visible: BTreeMap<(ServiceId, NetworkId), Vec<IpAddr>>,
+    visible: BTreeMap<(ServiceId, NetworkId), near::Backends>,
 }
 
 impl<'a> AssignmentIndex<'a> {
@@ -121,12 +125,9 @@ impl<'a> AssignmentIndex<'a> {
                 (Key::Network(id), Item::Network(item)) => _ = indexed.networks.insert(*id, item),
                 (Key::Peer(id), Item::Peer(item)) => _ = indexed.peers.insert(*id, item),
                 (Key::Endpoint(id), Item::Endpoint(item)) => {
-                    indexed.endpoints.insert(*id, item);
-                    if let (Some(service), Visibility::Shown) = (item.service, item.visible) {
-                        let visible = indexed.visible.entry((service, item.network)).or_default();
-                        visible.extend(&item.addresses);
-                    }
+                    _ = indexed.endpoints.insert(*id, item)
                 }
+                (Key::Unplaced(_), Item::Unplaced(item)) => indexed.unplaced.push(item),
                 (Key::Task(id), Item::Task(item)) => _ = indexed.tasks.insert(*id, item),
                 (Key::External(id), Item::External(item)) => {
                     _ = indexed.externals.insert(*id, item)
@@ -138,6 +139,7 @@ impl<'a> AssignmentIndex<'a> {
                     | Key::Service(_)
                     | Key::Peer(_)
                     | Key::Endpoint(_)
+                    | Key::Unplaced(_)
                     | Key::Task(_)
                     | Key::Secret(_)
                     | Key::TaskSecret(..)
@@ -146,6 +148,7 @@ impl<'a> AssignmentIndex<'a> {
                 ) => {}
             }
         }
+        indexed.visible = indexed.backends();
         indexed
     }
 

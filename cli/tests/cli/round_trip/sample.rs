@@ -55,6 +55,7 @@ pub const SERVICE_FLAGS: [&str; 2] = [
     --label=tier=front --replicas=3 --network=back,alias=www --endpoint-mode=dnsrr
     --publish=published=8080,target=80,host_ip=127.0.0.1,mode=host,local=true,affinity=client,name=http
     --publish=published=8081,target=81,proxy-protocol=v2 --drain-timeout=7s
+    --named-port=peer=53/udp,all --prefer-near=node.labels.zone
     --restart-condition=on-failure --restart-delay=1s --restart-max-attempts=3 --restart-window=2m
     --constraint=node.role==worker --placement-pref=spread=node.labels.zone
     --replicas-max-per-node=2 --reserve-memory=16m --reserve-cpu=0.25
@@ -121,6 +122,8 @@ services:
          x-weft-local: true, x-weft-affinity: client}
       - {published: 8081, target: 81, x-weft-proxy-protocol: v2}
     x-weft-drain-timeout: 7s
+    x-weft-named-ports: {peer: '53/udp,all'}
+    x-weft-prefer-near: node.labels.zone
     deploy:
       labels: [tier=front]
       replicas: 3
@@ -319,6 +322,13 @@ pub fn services() -> [v1::ServiceSpec; 2] {
         endpoint_mode: v1::EndpointMode::Dnsrr.into(),
         ports: ports(),
         drain_timeout: seconds(7),
+        named_ports: vec![v1::NamedPort {
+            name: "peer".into(),
+            port: 53,
+            protocol: "udp".into(),
+            all_tasks: true,
+        }],
+        prefer_near: "node.labels.zone".into(),
         restart: Some(v1::RestartPolicy {
             condition: v1::RestartCondition::OnFailure.into(),
             delay: seconds(1),

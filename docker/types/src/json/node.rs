@@ -5,7 +5,12 @@ use std::collections::BTreeSet;
 use weft_model::spec::LogDriver;
 use weft_proto::v1;
 
-use super::{Trunc, meta::Meta, task_spec::Reservations, tunnel::Tunnel};
+use super::{
+    Trunc,
+    meta::{Meta, nanoseconds},
+    task_spec::Reservations,
+    tunnel::Tunnel,
+};
 use crate::{
     object::Labels,
     objects,
@@ -30,6 +35,8 @@ objects! {
         "Labels" labels: Labels,
         "Role" role: String,
         "Availability" availability: String,
+        /// Clients send back what they have read, so an update keeps the stored value.
+        "DownAfter" down_after: Option<u64> [omitempty ignored],
     }
 
     pub struct Description: Read {
@@ -134,13 +141,14 @@ impl Node {
 impl NodeSpec {
     fn new(spec: v1::NodeSpec) -> Self {
         let (role, availability) = (role(spec.role()), availability(spec.availability()));
-        let v1::NodeSpec { labels, role: _, availability: _ } = spec;
-        Self { name: (), labels, role: role.into(), availability: availability.into() }
+        let v1::NodeSpec { labels, role: _, availability: _, down_after } = spec;
+        let down_after = down_after.map(|span| nanoseconds(Some(span)));
+        Self { name: (), labels, role: role.into(), availability: availability.into(), down_after }
     }
 
     pub fn into_proto(self, report: &mut Report) -> v1::NodeSpec {
         let roles = [v1::Role::Worker, v1::Role::Manager].map(|it| (role(it), it));
-        let Self { name: (), labels, role, availability } = self;
+        let Self { name: (), labels, role, availability, down_after: _ } = self;
         let role = report.choice("Role", &role, &roles).into();
         let availability = parse_availability(&availability, report).into();
         // A default could demote a manager, or bring tasks back to a drained node.
@@ -149,7 +157,7 @@ impl NodeSpec {
                 report.refuse(key, "a valid value is required");
             }
         }
-        v1::NodeSpec { role, availability, labels }
+        v1::NodeSpec { role, availability, labels, down_after: None }
     }
 }
 

@@ -22,6 +22,7 @@ use crate::{
     object::Labels,
     protobuf::{ProtoDuration, nanos},
     text::{escape::one_line, size, time::go_duration},
+    values::named_port,
 };
 
 pub fn service(service: &v1::Service) -> String {
@@ -46,6 +47,8 @@ pub fn service(service: &v1::Service) -> String {
     page.list("Networks:", &networks, " ");
     page.line("Endpoint Mode:", endpoint_mode(spec.endpoint_mode()));
     page.text("Ports:\t", &port::text(&service.ports));
+    page.list("Named Ports:", &Vec::from_iter(spec.named_ports.iter().map(named_port::text)), " ");
+    page.text("Prefer Near:", &spec.prefer_near);
     service.stuck.iter().for_each(|stuck| page.line("Stuck:\t", &stuck.reason));
     page.span("Drain Timeout:", spec.drain_timeout);
     for warning in service.warnings.iter().cloned().chain(unused_log::of(&spec).warnings()) {
@@ -166,6 +169,7 @@ pub fn node(
     page.line(" State:\t\t", capitalize(status.state));
     page.text(" Message:\t", &status.message);
     page.line(" Availability:\t", capitalize(&spec.availability));
+    page.span(" Down after:\t", node.spec.as_ref().and_then(|spec| spec.down_after));
     page.line(" Address:\t", status.addr);
     page.text(" Private Address:", &status.private_addr);
     if let Some(manager) = manager {

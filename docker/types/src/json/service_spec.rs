@@ -51,6 +51,15 @@ objects! {
         "Mode" mode: String,
         "Ports" ports: Vec<PortConfig> [omitempty],
         "DrainTimeout" drain_timeout: Option<u64> [omitempty unsupported],
+        "NamedPorts" named_ports: Vec<NamedPort> [omitempty unsupported],
+        "PreferNear" prefer_near: String [omitempty unsupported],
+    }
+
+    pub struct NamedPort: Read {
+        "Name" name: String,
+        "Port" port: u32,
+        "Protocol" protocol: String,
+        "AllTasks" all_tasks: bool [omitempty],
     }
 }
 
@@ -72,6 +81,8 @@ impl ServiceSpec {
             endpoint_mode: _,
             ports: _,
             drain_timeout: _,
+            named_ports: _,
+            prefer_near: _,
             // These come in a header, and are never shown.
             registry_credentials: _,
         } = spec;
@@ -170,15 +181,21 @@ fn replicated(replicas: Option<u32>) -> Mode {
 
 impl EndpointSpec {
     pub(crate) fn new(spec: &v1::ServiceSpec, view: View<'_>) -> Self {
+        let named = |port: &v1::NamedPort| {
+            let v1::NamedPort { name, port, protocol, all_tasks } = port.clone();
+            NamedPort { name, port, protocol, all_tasks }
+        };
         Self {
             mode: endpoint_mode(spec.endpoint_mode()).into(),
             ports: PortConfig::all(&spec.ports, view),
             drain_timeout: spec.drain_timeout.and_then(|span| view.own(nanoseconds(Some(span)))),
+            named_ports: view.own(spec.named_ports.iter().map(named).collect()).unwrap_or_default(),
+            prefer_near: view.own(spec.prefer_near.clone()).unwrap_or_default(),
         }
     }
 
     fn apply(self, spec: &mut v1::ServiceSpec, report: &mut Report) {
-        let Self { mode, ports, drain_timeout: _ } = self;
+        let Self { mode, ports, drain_timeout: _, named_ports: _, prefer_near: _ } = self;
         let modes = [EndpointMode::Vip, EndpointMode::Dnsrr].map(|it| (endpoint_mode(it), it));
         spec.set_endpoint_mode(report.choice("Mode", &mode, &modes));
         let mut before = std::mem::take(&mut spec.ports);

@@ -1,7 +1,7 @@
 //! Published ports of services, and draining tasks.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
 };
 
@@ -39,9 +39,10 @@ impl AssignmentIndex<'_> {
                 let address = own.addresses.iter().find(|address| subnet.cidr.contains(*address));
                 subnet.gateway = address.copied().unwrap_or(subnet.gateway);
             }
-            for task in self.endpoints.values().filter(|member| member.network == *id) {
-                add_task(&mut plane.ingress, task, here);
-            }
+            let tasks = || self.endpoints.values().filter(|member| member.network == *id);
+            tasks().for_each(|task| add_task(&mut plane.ingress, task, here));
+            let near = tasks().filter(|task| self.is_near(task)).flat_map(|task| &task.addresses);
+            keep_near(&mut plane.ingress, &near.copied().collect());
         }
     }
 
@@ -72,10 +73,12 @@ impl AssignmentIndex<'_> {
         }
     }
 
-    /// Returns the addresses of draining tasks by VIP.
+    /// Returns the addresses of the tasks that keep their connections but get no new ones, by VIP.
     pub(super) fn draining(&self) -> BTreeMap<IpAddr, Vec<IpAddr>> {
         let mut draining: BTreeMap<IpAddr, Vec<IpAddr>> = BTreeMap::new();
-        for task in self.endpoints.values().filter(|task| task.visible == Visibility::Draining) {
+        let tasks = self.endpoints.values();
+        for task in tasks.filter(|it| it.visible == Visibility::Draining || self.is_passed_over(it))
+        {
             let service = task.service.and_then(|id| self.service(id));
             let names = service.and_then(|service| service.networks.get(&task.network));
             for vip in names.into_iter().flat_map(|names| &names.vips) {
@@ -104,4 +107,23 @@ fn add_task(ingress: &mut Ingress, task: &EndpointItem, here: NodeId) {
             port.backends.extend(task.addresses.iter().map(|ip| SocketAddr::new(*ip, spec.target)));
         }
     }
+}
+
+/// Leaves each port only its near tasks, in each family in which it has some. The others keep their
+/// connections.
+fn keep_near(ingress: &mut Ingress, near: &BTreeSet<IpAddr>) {
+    let mut passed_over = BTreeSet::new();
+    for port in ingress.ports.values_mut() {
+        let nearest = port.backends.iter().filter(|task| near.contains(&task.ip()));
+        let families = BTreeSet::from_iter(nearest.map(SocketAddr::is_ipv4));
+        port.backends.retain(|task| {
+            let stays = near.contains(&task.ip()) || !families.contains(&task.is_ipv4());
+            passed_over.extend((!stays).then_some(task.ip()));
+            stays
+        });
+    }
+    for task in ingress.ports.values().flat_map(|port| &port.backends) {
+        passed_over.remove(&task.ip());
+    }
+    ingress.draining.append(&mut passed_over);
 }

@@ -7,13 +7,16 @@ use std::{
 
 use weft_dns::{NetworkNames, SharedNames, in_stack};
 use weft_model::{
-    NetworkId, Task,
-    assignments::{EndpointItem, NetworkItem, Segment, ServiceItem, Visibility},
+    NetworkId, ServiceId, Task,
+    assignments::{NetworkItem, Segment, ServiceItem, Visibility},
     spec::EndpointMode,
     stack,
 };
 
-use super::AssignmentIndex;
+use super::{
+    AssignmentIndex,
+    ports::{port_names, slot_of},
+};
 
 type Table = BTreeMap<String, Vec<IpAddr>>;
 
@@ -27,14 +30,15 @@ impl AssignmentIndex<'_> {
         services: SharedNames,
     ) -> NetworkNames {
         let (mut names, mut not_ready, mut starting) = (Table::new(), Table::new(), Table::new());
-        let mut reverse = BTreeMap::new();
+        let (mut expected, mut reverse) = (Table::new(), BTreeMap::new());
         for member in self.endpoints.values().filter(|member| member.network == id) {
             let service = member.service.and_then(|id| self.service(id));
             let shown = member.visible == Visibility::Shown;
-            let own = member.names.iter().map(|name| name.to_ascii_lowercase());
-            for name in own.chain(service.map(|it| slot_aliases(it, member)).unwrap_or_default()) {
+            for name in self.names_of_member(id, member.service, &member.names) {
                 if member.starting {
                     not_ready.entry(name.clone()).or_default().extend(&member.addresses);
+                } else if member.expected && !shown {
+                    expected.entry(name.clone()).or_default().extend(&member.addresses);
                 }
                 names.entry(name).or_default().extend(member.addresses.iter().filter(|_| shown));
             }
@@ -51,9 +55,15 @@ impl AssignmentIndex<'_> {
                 reverse.extend(member.addresses.iter().map(|address| (*address, full.clone())));
             }
         }
+        for task in self.unplaced.iter().filter(|task| task.network == id) {
+            for name in self.names_of_member(id, Some(task.service), &task.names) {
+                expected.entry(name).or_default().extend(&task.addresses);
+            }
+        }
         // A slot's name stays with the task that serves until its successor does.
-        for (name, addresses) in not_ready {
-            if let Some(ready) = names.get_mut(&name).filter(|ready| ready.is_empty()) {
+        for (name, addresses) in not_ready.into_iter().chain(expected) {
+            let ready = names.entry(name).or_default();
+            if ready.is_empty() {
                 *ready = addresses;
             }
         }
@@ -65,7 +75,21 @@ impl AssignmentIndex<'_> {
             starting,
             reverse,
             shared: services,
+            listed: self.listed(id),
         }
+    }
+
+    /// Returns the keys of all names of a member that has these names of its own.
+    fn names_of_member(
+        &self,
+        network: NetworkId,
+        service: Option<ServiceId>,
+        own: &[String],
+    ) -> Vec<String> {
+        let service = service.and_then(|id| self.service(id));
+        let mut names = service.map(|it| slot_aliases(it, network, own)).unwrap_or_default();
+        names.extend(own.iter().map(|name| name.to_ascii_lowercase()));
+        names
     }
 
     /// Returns the address at which a task reaches the node that it runs on.
@@ -91,12 +115,14 @@ impl AssignmentIndex<'_> {
         of_service.or_else(|| stack::name(&task.container.labels).map(str::to_owned))
     }
 
-    /// Returns the names that lead a task to its starting peers. A task that runs has none: it may
-    /// use the same names to spread requests.
+    /// Returns the names that lead a task to its peers that are not ready. A task that runs keeps
+    /// only those of ports: it may use the others to spread requests.
     pub(super) fn peer_names(&self, task: &Task) -> BTreeSet<String> {
-        let service = self.service(task.service).filter(|_| task.is_starting());
-        let lists = |it| task.networks.iter().flat_map(move |usage| task_lists(it, usage.network));
-        service.into_iter().flat_map(lists).collect()
+        let Some(service) = self.service(task.service) else { return BTreeSet::new() };
+        let networks = || task.networks.iter().map(|usage| usage.network);
+        let lists =
+            networks().filter(|_| task.is_starting()).flat_map(|it| task_lists(service, it));
+        lists.chain(networks().flat_map(|it| port_names(service, it))).collect()
     }
 }
 
@@ -115,12 +141,9 @@ fn task_lists(service: &ServiceItem, network: NetworkId) -> impl Iterator<Item =
 
 /// Returns `1.db` and `db.1` for a task of a service with the alias `db`. Those of a stack exist
 /// only inside it, because every stack may have a `db`.
-fn slot_aliases(service: &ServiceItem, task: &EndpointItem) -> Vec<String> {
-    let mut names = task.names.iter();
-    let slot = names.rfind(|name| name.split_once('.').is_some_and(|(_, of)| of == service.name));
-    let Some((slot, _)) = slot.and_then(|name| name.split_once('.')) else { return Vec::new() };
-    let labels =
-        aliases(service, task.network).filter(|it| !it.contains('.') && **it != service.name);
+fn slot_aliases(service: &ServiceItem, network: NetworkId, own: &[String]) -> Vec<String> {
+    let Some(slot) = slot_of(service, own) else { return Vec::new() };
+    let labels = aliases(service, network).filter(|it| !it.contains('.') && **it != service.name);
     let names = labels.flat_map(|alias| [format!("{slot}.{alias}"), format!("{alias}.{slot}")]);
     let key = |name: String| match &service.stack {
         Some(stack) => in_stack(stack, &name),

@@ -15,7 +15,7 @@ use weft_model::{
 };
 use weft_overlay::Vips;
 
-use super::{AssignmentIndex, services_in};
+use super::{AssignmentIndex, near::Backends, ports::port_names, services_in};
 use crate::mutex::lock;
 
 #[derive(Debug, Default)]
@@ -31,7 +31,7 @@ pub struct ServiceTables {
 struct Inputs {
     networks: BTreeMap<NetworkId, String>,
     services: ServiceItems,
-    backends: BTreeMap<(ServiceId, NetworkId), Vec<IpAddr>>,
+    backends: BTreeMap<(ServiceId, NetworkId), Backends>,
 }
 
 #[derive(Debug, Default, PartialEq)]
@@ -46,6 +46,7 @@ struct Records<'a> {
     vips: &'a [IpAddr],
     /// Name in the reverse records of the VIPs.
     canonical: String,
+    /// The tasks that get new connections.
     tasks: &'a [IpAddr],
 }
 
@@ -125,18 +126,24 @@ impl Inputs {
     fn records(&self, id: ServiceId, network: NetworkId) -> Option<Records<'_>> {
         let Item::Service(service) = self.services.get(id)? else { return None };
         let here = service.networks.get(&network)?;
-        let tasks = self.backends.get(&(id, network)).map_or(&[][..], Vec::as_slice);
+        let backends = self.backends.get(&(id, network));
+        let all = backends.map_or(&[][..], |it| &it.all);
+        let tasks = backends.map_or(&[][..], Backends::preferred);
         let answer = match service.endpoint_mode {
             EndpointMode::Vip => &here.vips,
             EndpointMode::Dnsrr => tasks,
         };
-        let both = |name: &String| [(format!("tasks.{name}"), tasks), (name.clone(), answer)];
+        let both = |name: &String| [(format!("tasks.{name}"), all), (name.clone(), answer)];
         let of_stack = service.stack.iter().flat_map(|stack| {
             let aliases = here.aliases.iter().flat_map(both);
             aliases.map(|(name, addresses)| (in_stack(stack, &name), addresses))
         });
-        let names =
-            std::iter::once(&service.name).chain(&here.aliases).flat_map(both).chain(of_stack);
+        let ports = port_names(service, network).into_iter().flat_map(|name| {
+            let own = service.stack.as_ref().map(|stack| in_stack(stack, &name));
+            own.into_iter().chain([name]).map(|name| (name, &[][..]))
+        });
+        let names = std::iter::once(&service.name).chain(&here.aliases).flat_map(both);
+        let names = names.chain(of_stack).chain(ports);
         let canonical = format!("{}.{}", service.name, self.networks.get(&network)?);
         Some(Records { names: names.collect(), vips: &here.vips, canonical, tasks })
     }
@@ -167,6 +174,7 @@ pub(super) mod tests {
     use weft_model::{
         Assignments, AttachmentId, NodeId,
         assignments::{EndpointItem, NetworkItem, ServiceItem, ServiceNames, Visibility},
+        spec::{NamedPort, Protocol},
     };
 
     use super::*;
@@ -192,6 +200,8 @@ pub(super) mod tests {
             ports: Vec::new(),
             silent: false,
             starting: false,
+            expected: false,
+            site: None,
             other_subnets: Vec::new(),
         }
     }
@@ -229,6 +239,13 @@ pub(super) mod tests {
                     endpoint_mode: if dnsrr { EndpointMode::Dnsrr } else { EndpointMode::Vip },
                     networks: [(NETWORK, ServiceNames { aliases, vips: vec![address(host)] })]
                         .into(),
+                    ports: Vec::from_iter(dnsrr.then(|| NamedPort {
+                        name: "peer".into(),
+                        protocol: Protocol::Tcp,
+                        port: 1,
+                        all_tasks: false,
+                    })),
+                    prefer_near: None,
                 };
                 (Key::Service(id(number)), Item::Service(Arc::new(item)))
             });
@@ -258,6 +275,8 @@ pub(super) mod tests {
             stack: None,
             endpoint_mode: EndpointMode::Vip,
             networks: [(NETWORK, names)].into(),
+            ports: Vec::new(),
+            prefer_near: None,
         };
         let mut assignments = Assignments::default();
         assignments.items.insert(Key::Network(NETWORK), network("shop", false));

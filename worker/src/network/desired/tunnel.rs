@@ -114,6 +114,7 @@ mod tests {
             number: 1,
             tunnel: Some(TunnelItem { generations: generations.to_vec() }),
             volumes: Default::default(),
+            sites: Default::default(),
         })
     }
 

@@ -69,6 +69,8 @@ fn endpoint(network: NetworkId, addresses: &[&str], mac: u8, name: &str) -> Item
         visible: Visibility::Shown,
         silent: false,
         starting: false,
+        expected: false,
+        site: None,
         other_subnets: Vec::new(),
         ports: vec![],
     })
@@ -87,6 +89,8 @@ fn assignments(config: &mut ContainerConfig) -> Assignments {
         stack: None,
         endpoint_mode: EndpointMode::Vip,
         networks: BTreeMap::from([(OUTER, names)]),
+        ports: Vec::new(),
+        prefer_near: None,
     };
     let items = [
         (Key::Network(OUTER), network("front", &both, false)),
