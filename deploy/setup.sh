@@ -86,6 +86,15 @@ if [ "$what" = lab ] && [ ! -d $firewalls ]; then
   "${root[@]}" find "$downloads/firewalls" -name '*.deb' -exec dpkg-deb -x {} $firewalls.new ';'
   "${root[@]}" mv $firewalls.new $firewalls
 fi
+# So is etcd, which finds its peers by SRV records.
+etcd=$clients/etcd
+if [ "$what" = lab ] && [ ! -d $etcd ]; then
+  mkdir "$downloads/etcd"
+  "${root[@]}" apt-get update -qq
+  (cd "$downloads/etcd" && apt-get download -qq etcd-server etcd-client)
+  "${root[@]}" find "$downloads/etcd" -name '*.deb' -exec dpkg-deb -x {} $etcd.new ';'
+  "${root[@]}" mv $etcd.new $etcd
+fi
 # Without PyPI or br_netfilter, the tests that need them fail and the others still run.
 python=$clients/python
 packages=('grpcio==1.80.*' 'grpcio-reflection==1.80.*' 'grpcio-status==1.80.*' 'prometheus-client==0.23.*')

@@ -1,6 +1,7 @@
 //! Names that containers can resolve, and queries that are forwarded.
 
 mod meaning;
+mod ports;
 
 use weft_tests::{Container, Lab};
 
