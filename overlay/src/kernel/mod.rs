@@ -21,6 +21,7 @@ pub mod forwarding;
 #[doc(hidden)]
 pub mod fuzzing;
 mod indexes;
+pub mod lab;
 pub mod links;
 pub mod linux;
 pub mod moved;

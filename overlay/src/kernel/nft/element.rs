@@ -31,7 +31,7 @@ fn width(kind: Kind) -> usize {
 }
 
 /// Encodes a key or value. A single component is not padded.
-fn encode(fields: &[Field]) -> Vec<u8> {
+pub(crate) fn encode(fields: &[Field]) -> Vec<u8> {
     let mut bytes = Vec::new();
     for field in fields {
         match field {
@@ -144,19 +144,24 @@ pub(crate) fn change(kind: u16, set: Set, elements: &[&Element]) -> Vec<Message>
 }
 
 fn write(list: &mut Message, element: &Element) {
-    list.nest(NFTA_LIST_ELEM, |item| {
-        item.nest(NFTA_SET_ELEM_KEY, |key| {
-            key.put(NFTA_DATA_VALUE, &encode(&element.key));
-        });
-        if !element.value.is_empty() {
-            item.nest(NFTA_SET_ELEM_DATA, |value| {
-                value.put(NFTA_DATA_VALUE, &encode(&element.value));
-            });
-        }
-    });
+    write_bytes(list, &encode(&element.key), &encode(&element.value));
     if let [Field::Prefix(net)] = element.key[..] {
         write_end(list, net);
     }
+}
+
+/// Writes an element from its encoded key and value. The value is empty in a plain set.
+pub(crate) fn write_bytes(list: &mut Message, key: &[u8], value: &[u8]) {
+    list.nest(NFTA_LIST_ELEM, |item| {
+        item.nest(NFTA_SET_ELEM_KEY, |data| {
+            data.put(NFTA_DATA_VALUE, key);
+        });
+        if !value.is_empty() {
+            item.nest(NFTA_SET_ELEM_DATA, |data| {
+                data.put(NFTA_DATA_VALUE, value);
+            });
+        }
+    });
 }
 
 /// Writes the end of an interval. One that reaches the last address has none.

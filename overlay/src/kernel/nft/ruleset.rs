@@ -299,6 +299,12 @@ pub(crate) fn delete_table(family: u8) -> Message {
 }
 
 impl Ruleset {
+    /// Removes the chains that are not wanted, with their rules.
+    pub(crate) fn retain_chains(&mut self, is_wanted: impl Fn(&str) -> bool) {
+        self.chains.retain(|name, _| is_wanted(name));
+        self.rules.retain(|name, _| is_wanted(name));
+    }
+
     /// Returns whether `found` has these contents, and otherwise only what the administrator has
     /// added.
     pub(crate) fn is_contained_in(&self, found: &Ruleset) -> bool {

@@ -91,13 +91,16 @@ mod tests {
 
     use super::*;
 
-    const NAMES: [(Table, &str); 6] = [
+    const NAMES: [(Table, &str); 8] = [
         (Table::Host, "host"),
         (Table::Bridge, "bridge"),
         (Table::Resolver, "resolver"),
         (Table::Resolver, "resolver-nat"),
         (Table::Sandbox, "sandbox"),
         (Table::Tunnel, "tunnel"),
+        // The tables of labs, each with a table of the same family.
+        (Table::Resolver, "site"),
+        (Table::Bridge, "switch"),
     ];
 
     fn file(name: &str) -> PathBuf {
