@@ -7,7 +7,8 @@ use crate::{
 };
 
 const TEXTS: Shape = List(&Text);
-const PAIRS: Shape = Short(short::pairs, &Named(&Text));
+/// A mapping of texts, or a list of `KEY=VALUE`.
+pub const PAIRS: Shape = Short(short::pairs, &Named(&Text));
 const WINDOWS: Shape = Ignored("it is for Windows containers");
 const ADDRESS: Shape = Ignored("tasks get their addresses automatically; use the service's name");
 const UNSUPPORTED: Shape = Ignored("not supported");

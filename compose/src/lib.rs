@@ -3,6 +3,7 @@
 //! A file passes through `yaml` (a tree that knows its lines), `variables`, `schema` (checks the
 //! keys against the table in `keys`, and expands short forms) and `merge`. The result of [`load`]
 //! has one form for everything. Values stay text; the caller parses them with [`Node::parse`].
+//! [`load_as`] reads a file with other keys in the same way.
 
 #![forbid(unsafe_code)]
 
@@ -23,8 +24,10 @@ mod variables;
 mod yaml;
 
 pub use budget::Budget;
-pub use load::{Options, Project, load};
+pub use keys::PAIRS;
+pub use load::{Options, Project, load, load_as};
 pub use node::{Diagnostic, Node, Result};
+pub use schema::Shape;
 
 /// Top-level key of a file whose objects belong to no stack, and keep their names.
 pub const STANDALONE: &str = "x-weft-standalone";

@@ -15,7 +15,7 @@ use crate::{
     merge::{merge, remove_reset},
     node::{Diagnostic, Node, Result},
     print, references,
-    schema::Checker,
+    schema::{Checker, Shape},
     variables::{Interpolator, Variables, look_up},
     yaml,
 };
@@ -82,15 +82,28 @@ impl Project {
 /// may explain.
 pub fn load(options: &Options<'_>, warnings: &mut Vec<Diagnostic>) -> Result<Project> {
     let mut loader = Loader { options, warnings, budget: Budget::default() };
-    let directory = options.current_dir.join(directory_of(options.files));
-    let mut variables = loader.variables(&[options.environment], options.env_files, &directory)?;
-    variables.extend(options.environment.clone());
+    let (directory, variables) = loader.surroundings()?;
     let scope = Scope { directory: &directory, variables: &[&variables], depth: 0 };
     let mut root = loader.project(options.files, scope)?;
     if !options.skip_interpolation {
         references::check(&mut root, warnings)?;
     }
     Ok(Project { root, variables, interpolated: !options.skip_interpolation })
+}
+
+/// Reads and checks the first file, which is not a stack file but has the keys of `shape`.
+pub fn load_as(
+    options: &Options<'_>,
+    shape: &Shape,
+    warnings: &mut Vec<Diagnostic>,
+) -> Result<Node> {
+    let mut loader = Loader { options, warnings, budget: Budget::default() };
+    let (directory, variables) = loader.surroundings()?;
+    let scope = Scope { directory: &directory, variables: &[&variables], depth: 0 };
+    let path = options.files.first().map_or(Path::new(""), PathBuf::as_path);
+    let mut root = loader.file_as(path, shape, scope)?;
+    remove_reset(&mut root);
+    Ok(root)
 }
 
 fn directory_of(files: &[PathBuf]) -> &Path {
@@ -132,6 +145,16 @@ struct Loader<'a> {
 }
 
 impl Loader<'_> {
+    /// Returns the directory of the first file, and the variables.
+    fn surroundings(&mut self) -> Result<(PathBuf, Variables)> {
+        let options = self.options;
+        let directory = options.current_dir.join(directory_of(options.files));
+        let mut variables =
+            self.variables(&[options.environment], options.env_files, &directory)?;
+        variables.extend(options.environment.clone());
+        Ok((directory, variables))
+    }
+
     /// Reads a file; one that is missing and not required counts as empty.
     fn read(&mut self, path: &Path, required: bool) -> Result<String> {
         use io::ErrorKind::{IsADirectory, NotFound};
@@ -210,6 +233,10 @@ impl Loader<'_> {
 
     /// Reads one file into the long form.
     fn file(&mut self, path: &Path, scope: Scope<'_>) -> Result<Node> {
+        self.file_as(path, &keys::FILE, scope)
+    }
+
+    fn file_as(&mut self, path: &Path, shape: &Shape, scope: Scope<'_>) -> Result<Node> {
         let text = self.read(path, true)?;
         let mut root = yaml::parse(&path.to_string_lossy(), &text, &mut self.budget)?;
         if let Some(map) = root.map_mut() {
@@ -222,7 +249,7 @@ impl Loader<'_> {
         let home = look_up(scope.variables, "HOME").map(String::as_str);
         let (warnings, budget) = (&mut *self.warnings, &mut self.budget);
         Checker { directory: scope.directory, home, has_variables, warnings, budget }
-            .check(&mut root, &keys::FILE)?;
+            .check(&mut root, shape)?;
         Ok(root)
     }
 

@@ -129,6 +129,10 @@ impl Node {
         self.entries().map(|(key, node)| (key.to_owned(), node.text().to_owned())).collect()
     }
 
+    pub fn line(&self) -> usize {
+        self.line
+    }
+
     pub fn is_true(&self) -> bool {
         self.text() == "true"
     }

@@ -14,7 +14,8 @@ const TYPOS_MAX: usize = 2;
 /// Keys, separated by spaces, with the shape of their values.
 pub(crate) type Keys = &'static [(&'static str, Shape)];
 
-pub(crate) enum Shape {
+/// The form that a value must have.
+pub enum Shape {
     Text,
     Integer,
     Boolean,
@@ -37,7 +38,7 @@ pub(crate) enum Shape {
     Refused(&'static str),
 }
 
-pub(crate) struct Checker<'a> {
+pub struct Checker<'a> {
     /// Start of relative paths.
     pub(crate) directory: &'a Path,
     pub(crate) home: Option<&'a str>,
