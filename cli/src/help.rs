@@ -11,7 +11,7 @@ pub use examples::EXAMPLES;
 const DESCRIBED: [(&str, &str); 4] = [
     ("Common commands", "run ps exec logs pull images login"),
     ("Cluster commands", "cluster node service stack secret config policy"),
-    ("Management commands", "container image network volume plugin context system daemon"),
+    ("Management commands", "container image network volume plugin context system daemon lab"),
     ("Diagnostic commands", "doctor top trace events inspect info"),
 ];
 

@@ -137,7 +137,7 @@ fn command_path(mut command: &clap::Command, words: &[&str]) -> String {
 /// that of the user's command.
 pub fn usage_code(command: &str) -> u8 {
     match command.strip_prefix("container ").unwrap_or(command) {
-        "run" | "exec" => EXIT_DAEMON,
+        "run" | "exec" | "lab run" | "lab exec" => EXIT_DAEMON,
         _ => EXIT_USAGE,
     }
 }

@@ -13,6 +13,7 @@ use weft_image::auth::ConfigFile;
 use crate::{
     args::{
         Cli, Command, FormatArgs,
+        lab::LabArgs,
         network::NetworkCommand,
         plugin::PluginCommand,
         stack::{ImportCommand, StackCommand},
@@ -27,6 +28,7 @@ use crate::{
 /// the daemon.
 pub enum HostCommand {
     Daemon(Cli),
+    Lab(LabArgs),
     Plugin(Connection, PluginCommand),
     Reset(Connection, SystemResetArgs),
     /// `doctor`, if the daemon of this host does not answer.
@@ -43,6 +45,7 @@ pub fn run(argv: &[OsString], daemon: DaemonFlags) -> Result<Option<HostCommand>
     })?;
     match cli.command {
         Command::Daemon => return Ok(Some(HostCommand::Daemon(cli))),
+        Command::Lab(args) => return Ok(Some(HostCommand::Lab(args))),
         Command::Network(NetworkCommand::Plugin(plugin)) => {
             return Ok(Some(HostCommand::Plugin(cli.connection.into(), plugin)));
         }

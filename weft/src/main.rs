@@ -4,6 +4,7 @@
 
 mod daemon;
 mod doctor;
+mod lab;
 mod netplugin;
 mod reset;
 #[cfg(test)]
@@ -16,7 +17,7 @@ use weft_cli::process::{self, HostCommand, block_on};
 /// Arguments that start with `__container` run the container runtime's helper, which forks and must
 /// therefore start before any thread exists. `wire` runs the userspace WireGuard process, which is
 /// only started by the daemon and blocks signals before its first thread. `stand-in` is left
-/// behind by a daemon that stops.
+/// behind by a daemon that stops. The processes of a lab enter namespaces, also before any thread.
 fn main() -> ExitCode {
     let argv: Vec<_> = std::env::args_os().collect();
     if argv.get(1).is_some_and(|word| word.to_string_lossy().starts_with("__container")) {
@@ -24,6 +25,11 @@ fn main() -> ExitCode {
     }
     if argv.get(1).is_some_and(|word| word == "wire") {
         return weft_overlay::wireguard::main(argv.into_iter().skip(2));
+    }
+    if let [_, verb, arguments @ ..] = &argv[..]
+        && verb == weft_lab::helper::VERB
+    {
+        return weft_lab::helper::main(arguments);
     }
     if let [_, verb, run_dir] = &argv[..]
         && verb == weft_worker::agent::stand_in::VERB
@@ -34,6 +40,7 @@ fn main() -> ExitCode {
     process::finish(left.and_then(|command| match command {
         None => Ok(()),
         Some(HostCommand::Daemon(cli)) => daemon::run(&cli),
+        Some(HostCommand::Lab(args)) => lab::run(&args),
         Some(HostCommand::Plugin(connection, plugin)) => {
             block_on(async |_| netplugin::run(&connection, plugin).await)
         }

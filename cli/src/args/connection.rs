@@ -8,7 +8,7 @@ use clap::{Arg, ArgAction, ArgMatches, Args, Command, parser::ValueSource};
 use weft_client::{Connection, DEFAULT_HOST};
 
 /// Commands that do not connect to a daemon.
-const OFFLINE: [&str; 4] = ["daemon", "context", "completion", "man"];
+const OFFLINE: [&str; 5] = ["daemon", "lab", "context", "completion", "man"];
 /// clap IDs of the copies.
 const HOST: &str = "connection-host";
 const CA: &str = "connection-tls-ca";

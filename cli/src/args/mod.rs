@@ -8,6 +8,7 @@ pub mod connection;
 pub mod container;
 pub mod context;
 pub mod image;
+pub mod lab;
 pub mod layer;
 pub mod managed_plugin;
 pub mod nearest;
@@ -91,6 +92,8 @@ pub enum Command {
     /// Manage stacks
     #[command(subcommand)]
     Stack(stack::StackCommand),
+    /// Run test clusters on this machine
+    Lab(lab::LabArgs),
     /// Import the objects of another orchestrator
     #[command(subcommand)]
     Import(stack::ImportCommand),

@@ -39,6 +39,7 @@ fn is_local(command: &Command) -> bool {
     matches!(
         command,
         Command::Daemon
+            | Command::Lab(_)
             | Command::Network(NetworkCommand::Plugin(_))
             | Command::System(SystemCommand::DialStdio)
     )

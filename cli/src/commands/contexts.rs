@@ -1,6 +1,10 @@
 //! `weft context ...`: connections that are saved in `~/.config/weft/contexts.json`.
 
-use std::{collections::BTreeMap, env, fs, io, path::PathBuf};
+use std::{
+    collections::BTreeMap,
+    env, fs, io,
+    path::{Path, PathBuf},
+};
 
 use serde::{Deserialize, Serialize};
 use weft_client::{Connection, DEFAULT_HOST, text_file};
@@ -124,7 +128,37 @@ fn parse(text: &str) -> Result<Endpoint> {
     }
 }
 
-fn file() -> Option<PathBuf> {
+/// Returns whether a context exists that does not have this description.
+pub fn is_foreign(name: &str, description: &str) -> Result<bool> {
+    Ok(Saved::load()?.get(name).is_ok_and(|found| found.description != description))
+}
+
+/// Saves a context for `host` in a file, or removes it. One with another description is left alone.
+pub fn set_own(path: &Path, name: &str, description: &str, host: Option<&str>) -> Result {
+    let failed = |source| CliError::io(path.display(), source);
+    let Some(dir) = path.parent().filter(|_| host.is_some() || path.exists()) else {
+        return Ok(());
+    };
+    // Several labs may start or end at the same time.
+    let lock = fs::create_dir_all(dir).and_then(|()| fs::File::open(dir)).map_err(failed)?;
+    lock.lock().map_err(failed)?;
+    let mut saved = Saved::load_from(path)?;
+    let is_own = saved.contexts.get(name).map(|found| found.description == description);
+    match (host, is_own) {
+        (_, Some(false)) | (None, None) => return Ok(()),
+        (Some(host), _) => {
+            let (description, host) = (description.to_owned(), host.to_owned());
+            saved
+                .contexts
+                .insert(name.to_owned(), Endpoint { description, host, ..Endpoint::default() });
+        }
+        (None, Some(true)) => saved.remove(name, true)?,
+    }
+    saved.save_to(path).map_err(failed)
+}
+
+/// Returns the user's file of contexts; `None` without a home directory.
+pub fn file() -> Option<PathBuf> {
     let directory = |name| env::var_os(name).filter(|dir| !dir.is_empty()).map(PathBuf::from);
     let config =
         directory("XDG_CONFIG_HOME").or_else(|| Some(directory("HOME")?.join(".config")))?;
@@ -133,15 +167,24 @@ fn file() -> Option<PathBuf> {
 
 impl Saved {
     fn load() -> Result<Self> {
-        let Some(path) = file().filter(|path| path.exists()) else { return Ok(Self::default()) };
-        let read = text_file::read(&path).and_then(|text| Ok(serde_json::from_str(&text)?));
+        file().map_or_else(|| Ok(Self::default()), |path| Self::load_from(&path))
+    }
+
+    fn load_from(path: &Path) -> Result<Self> {
+        if !path.exists() {
+            return Ok(Self::default());
+        }
+        let read = text_file::read(path).and_then(|text| Ok(serde_json::from_str(&text)?));
         read.map_err(|source| CliError::io(path.display(), source))
     }
 
     fn save(&self) -> io::Result<()> {
-        let path = file().ok_or_else(|| io::Error::other("HOME is not set"))?;
+        self.save_to(&file().ok_or_else(|| io::Error::other("HOME is not set"))?)
+    }
+
+    fn save_to(&self, path: &Path) -> io::Result<()> {
         path.parent().map_or(Ok(()), fs::create_dir_all)?;
-        weft_proto::file::replace(&path, &serde_json::to_vec_pretty(self)?)
+        weft_proto::file::replace(path, &serde_json::to_vec_pretty(self)?)
     }
 
     fn current(&self, chosen: Option<String>) -> String {

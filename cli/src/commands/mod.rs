@@ -186,6 +186,7 @@ pub async fn run(client: &Client, command: Command, context: &mut Context<'_>) -
         Command::Daemon
         | Command::Completion(_)
         | Command::Man(_)
+        | Command::Lab(_)
         | Command::Context(_)
         | Command::System(SystemCommand::Reset(_) | SystemCommand::DialStdio) => {
             Err(CliError::refused("weft", "this command does not use a daemon connection"))

@@ -66,6 +66,11 @@ pub const EXAMPLES: &[(&[&str], &str)] = &[
     (&["config create"], "weft config create site ./site.conf"),
     (&["policy create"], "weft policy create --network backend --from service=api --to service=db"),
     (&["trace"], "weft trace web db:5432"),
+    (&["lab up"], "weft lab up\nweft lab up -f upgrade.yml --name upgrade"),
+    (&["lab run"], "weft lab run -- ./test.sh"),
+    (&["lab exec"], "weft lab exec n2 -- weft doctor\nweft lab exec n1 bash"),
+    (&["lab cut"], "weft lab cut home n3"),
+    (&["lab stop"], "weft lab stop --power n2"),
     (&["doctor"], "weft doctor"),
     (&["daemon"], "weft daemon --log-level debug"),
 ];

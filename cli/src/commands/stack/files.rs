@@ -27,21 +27,25 @@ pub fn config(args: &StackConfigArgs, context: &mut Context<'_>) -> Result {
 }
 
 pub(super) fn deployment(args: &StackDeployArgs, context: &mut Context<'_>) -> Result<Deployment> {
+    with_warnings(context, |warnings| read_deployment(args, warnings))
+}
+
+/// Reads and checks the files of a deployment.
+pub fn read_deployment(
+    args: &StackDeployArgs,
+    warnings: &mut Vec<Diagnostic>,
+) -> Result<Deployment> {
     let mut all = Deployment::default();
-    with_warnings(context, |warnings| {
-        let project = &load(&args.files, false, warnings)?;
-        let name = name(args, project)?;
-        all.request.prune = name.clone().filter(|_| args.prune).unwrap_or_default();
-        let (stack, deployment) = (name.as_deref(), &mut all);
-        Converter { project, stack, purpose: Purpose::Deploy, deployment, warnings }.convert()?;
-        let request = &all.request;
-        if request.services.is_empty() && request.networks.is_empty() && request.secrets.is_empty()
-        {
-            let hint = "add `services`, or remove the stack: weft stack rm NAME";
-            return Err(project.root.diagnostic("there is nothing to deploy").hint(hint).into());
-        }
-        Ok(())
-    })?;
+    let project = &load(&args.files, false, warnings)?;
+    let name = name(args, project)?;
+    all.request.prune = name.clone().filter(|_| args.prune).unwrap_or_default();
+    let (stack, deployment) = (name.as_deref(), &mut all);
+    Converter { project, stack, purpose: Purpose::Deploy, deployment, warnings }.convert()?;
+    let request = &all.request;
+    if request.services.is_empty() && request.networks.is_empty() && request.secrets.is_empty() {
+        let hint = "add `services`, or remove the stack: weft stack rm NAME";
+        return Err(project.root.diagnostic("there is nothing to deploy").hint(hint).into());
+    }
     Ok(all)
 }
 
@@ -78,6 +82,16 @@ fn load(
     skip_interpolation: bool,
     warnings: &mut Vec<Diagnostic>,
 ) -> Result<Project> {
+    with_options(files, |options| {
+        Ok(weft_compose::load(&Options { skip_interpolation, ..*options }, warnings)?)
+    })
+}
+
+/// Runs `work` with the files, the environment and the directory of this process.
+pub fn with_options<T>(
+    files: &StackFiles,
+    work: impl FnOnce(&Options<'_>) -> Result<T>,
+) -> Result<T> {
     let environment = std::env::vars_os()
         .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
     let current_dir =
@@ -86,7 +100,7 @@ fn load(
         files: &files.compose_file,
         env_files: &files.env_file,
         profiles: &files.profile,
-        skip_interpolation,
+        skip_interpolation: false,
         environment: &environment.collect(),
         current_dir: &current_dir,
         read: &|path| match path == Path::new("-") {
@@ -94,5 +108,5 @@ fn load(
             false => text_file::read(path),
         },
     };
-    Ok(weft_compose::load(&options, warnings)?)
+    work(&options)
 }

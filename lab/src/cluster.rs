@@ -1,0 +1,91 @@
+//! Makes a cluster of a lab's nodes, with the commands that a user would type.
+
+use std::{io, process::Stdio, time::Duration};
+
+use crate::{
+    error::{About as _, Error, Result},
+    file::Stack,
+    lab::Lab,
+    node::Node,
+    plan::Role,
+    process::{self, wait_for},
+};
+
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Creates the cluster, if the lab has a manager. Returns the warnings.
+pub(crate) fn form(lab: &Lab) -> Result<Vec<String>> {
+    let Some(founder) = lab.plan.founder() else { return Ok(Vec::new()) };
+    let founder = lab.node(&founder.name)?;
+    init(lab, &founder)?;
+    process::each([Role::Manager, Role::Worker], |role| join_all(lab, &founder, role))?;
+    process::each(lab.plan.members().filter(|node| !node.labels.is_empty()), |node| {
+        let flags = node.labels.iter().flat_map(|label| ["--label-add", label]);
+        founder.weft(&Vec::from_iter(["node", "update", &node.name].into_iter().chain(flags)))?;
+        Ok(())
+    })?;
+    wait_until_ready(lab, &founder)?;
+    allow_faults(lab, &founder)
+}
+
+fn init(lab: &Lab, founder: &Node<'_>) -> Result {
+    let (plan, own) = (&lab.plan, founder.plan);
+    let mut flags = vec![format!("--advertise-addr={}:{}", own.address, own.port)];
+    if plan.site_of(own).nat.translates() && plan.members().any(|node| node.site != own.site) {
+        flags.push(format!("--public-addr={}:{}", plan.public_address(own), own.port));
+    }
+    let flags = flags.iter().chain(&plan.cluster).map(String::as_str);
+    founder.weft(&Vec::from_iter(["cluster", "init"].into_iter().chain(flags))).map(drop)
+}
+
+fn join_all(lab: &Lab, founder: &Node<'_>, role: Role) -> Result {
+    let joins = |node: &Node<'_>| node.plan.role == role && node.plan.name != founder.plan.name;
+    let nodes = Vec::from_iter(lab.nodes().filter(joins));
+    if nodes.is_empty() {
+        return Ok(());
+    }
+    let token = founder.weft(&["cluster", "join-token", "-q", role.name()])?;
+    process::each(nodes, |node| {
+        let address = lab.plan.address_between(node.plan, founder.plan);
+        let manager = format!("{address}:{}", founder.plan.port);
+        node.weft(&["cluster", "join", "--token", &token, &manager]).map(drop)
+    })
+}
+
+fn wait_until_ready(lab: &Lab, founder: &Node<'_>) -> Result {
+    let check = || {
+        let list = founder.weft(&["node", "ls", "--format", "{{.Hostname}} {{.Status}}"])?;
+        let is_ready = |name: &str| list.lines().any(|line| line == format!("{name} Ready"));
+        match lab.plan.members().find(|node| !is_ready(&node.name)) {
+            Some(node) => {
+                Err(Error::new(format!("node {}", node.name), "it does not become ready"))
+            }
+            None => Ok(()),
+        }
+    };
+    if wait_for(READY_TIMEOUT, || check().is_ok()) { Ok(()) } else { check() }
+}
+
+/// Must follow the joins: a cluster that uses faults accepts no node of an older release.
+fn allow_faults(lab: &Lab, founder: &Node<'_>) -> Result<Vec<String>> {
+    match founder.weft(&["cluster", "update", "--allow-faults"]) {
+        Err(error) if lab.plan.members().count() > 0 => {
+            Ok(vec![format!("faults stay off: {}", error.why)])
+        }
+        other => other.map(|_| Vec::new()),
+    }
+}
+
+/// Deploys a stack, and waits until its services run.
+pub(crate) fn deploy(lab: &Lab, stack: &Stack) -> Result {
+    let what = format!("stack {}", stack.name);
+    let mut command = lab.entry()?.client();
+    command.args(["stack", "deploy", "--quiet", "--compose-file"]).arg(&stack.file);
+    // The reasons why tasks do not start take many lines, which the user should see.
+    command.arg(&stack.name).stdin(Stdio::null()).stdout(Stdio::null()).stderr(io::stderr());
+    match command.status().about(&what)?.success() {
+        true => Ok(()),
+        false => Err(Error::new(what, "it did not start")
+            .hint("to look at its tasks, start the lab without it and deploy it by hand")),
+    }
+}

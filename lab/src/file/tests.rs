@@ -1,0 +1,1 @@
+//! Lab files, good and bad.

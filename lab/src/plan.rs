@@ -1,0 +1,146 @@
+//! A lab with all choices made. It is saved in the lab's directory, so that later commands do not
+//! depend on the file.
+
+use std::{net::Ipv4Addr, ops::RangeInclusive, path::PathBuf, time::Duration};
+
+use ipnet::Ipv4Net;
+use serde::{Deserialize, Serialize};
+
+use crate::{nat::Nat, site::Layout};
+
+/// The switch's own address. Public addresses are from the range for benchmarks (RFC 2544).
+pub const SWITCH: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(198, 18, 0, 254), 24);
+/// Most sites and most nodes of a lab: their numbers are the last byte of an address.
+pub const MAX: usize = 250;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Plan {
+    pub sites: Vec<SitePlan>,
+    pub nodes: Vec<NodePlan>,
+    /// Flags of `cluster init`.
+    pub cluster: Vec<String>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct SitePlan {
+    pub name: String,
+    /// Position in the file, from 1.
+    pub number: u8,
+    pub nat: Nat,
+    pub subnet: Ipv4Net,
+    pub link: Link,
+    /// Ports that the router forwards besides those of the cluster, for TCP and UDP.
+    pub forward: Vec<RangeInclusive<u16>>,
+}
+
+/// The quality of a site's link to the others, in each direction.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Link {
+    pub delay: Duration,
+    pub jitter: Duration,
+    /// Lost packets in a million.
+    pub loss: u32,
+    /// Bits per second; 0 for no limit.
+    pub rate: u64,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct NodePlan {
+    pub name: String,
+    /// Position in the file, from 1.
+    pub number: u8,
+    /// Index into [`Plan::sites`].
+    pub site: usize,
+    pub role: Role,
+    pub address: Ipv4Addr,
+    /// The cluster port.
+    pub port: u16,
+    /// `None` for the program that creates the lab.
+    pub program: Option<PathBuf>,
+    /// Labels as `KEY=VALUE`.
+    pub labels: Vec<String>,
+    /// Flags of the daemon.
+    pub daemon: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Role {
+    Manager,
+    Worker,
+    /// The node stays outside the cluster.
+    None,
+}
+
+impl Role {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Manager => "manager",
+            Self::Worker => "worker",
+            Self::None => "none",
+        }
+    }
+}
+
+impl Plan {
+    pub fn site_of(&self, node: &NodePlan) -> &SitePlan {
+        &self.sites[node.site]
+    }
+
+    /// Returns the nodes of the cluster.
+    pub fn members(&self) -> impl Iterator<Item = &NodePlan> {
+        self.nodes.iter().filter(|node| node.role != Role::None)
+    }
+
+    /// Returns the manager that creates the cluster.
+    pub fn founder(&self) -> Option<&NodePlan> {
+        self.nodes.iter().find(|node| node.role == Role::Manager)
+    }
+
+    /// Returns the address with which a node's packets arrive in other sites.
+    pub fn public_address(&self, node: &NodePlan) -> Ipv4Addr {
+        let site = self.site_of(node);
+        match site.nat {
+            Nat::OneToOne => Ipv4Addr::new(198, 19, site.number, node.number),
+            nat if nat.translates() => site.layout().uplink,
+            _ => node.address,
+        }
+    }
+
+    /// Returns whether other sites can open connections to a node.
+    pub fn is_reachable(&self, node: &NodePlan) -> bool {
+        match self.site_of(node).nat {
+            Nat::Open | Nat::OneToOne => true,
+            Nat::Forwarded => {
+                let first = self.nodes.iter().find(|other| other.site == node.site);
+                first.is_some_and(|first| first.number == node.number)
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns the address at which `from` knows `to`.
+    pub fn address_between(&self, from: &NodePlan, to: &NodePlan) -> Ipv4Addr {
+        if from.site == to.site { to.address } else { self.public_address(to) }
+    }
+}
+
+impl SitePlan {
+    /// Returns the router's address: the last one of the subnet.
+    pub fn gateway(&self) -> Ipv4Net {
+        let last = Ipv4Addr::from_bits(self.subnet.broadcast().to_bits() - 1);
+        Ipv4Net::new_assert(last, self.subnet.prefix_len())
+    }
+
+    pub(crate) fn layout(&self) -> Layout {
+        let (port, uplink) =
+            (format!("site{}", self.number), Ipv4Addr::new(198, 18, 0, self.number));
+        Layout { nat: self.nat, port, uplink, gateway: self.gateway() }
+    }
+}
+
+impl NodePlan {
+    /// Returns the name of the node's port at the bridge of its site.
+    pub(crate) fn link(&self) -> String {
+        format!("node{}", self.number)
+    }
+}

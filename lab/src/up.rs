@@ -1,0 +1,94 @@
+//! Builds a lab, completely or not at all.
+
+use weft_overlay::Protocol;
+
+use crate::{
+    cluster,
+    directory::Directory,
+    error::{Error, Result},
+    file::LabFile,
+    guardian::Guardian,
+    images,
+    lab::Lab,
+    nat::{Nat, cluster_ports},
+    plan::SitePlan,
+    process::{self, Helper},
+    segment::Segment,
+    site::Site,
+};
+
+/// A new lab. It ends with this process, unless its guardian is dismissed.
+#[derive(Debug)]
+pub struct Started {
+    pub lab: Lab,
+    pub guardian: Guardian,
+    pub warnings: Vec<String>,
+}
+
+impl Lab {
+    /// Creates a lab, and waits until its nodes and stacks are ready.
+    pub fn up(name: &str, file: &LabFile) -> Result<Started> {
+        let helper = Helper::own()?;
+        let directory = claim(name)?;
+        let guardian = Guardian::start(&helper, directory.path())?;
+        let cgroups = directory.mark(name)?;
+        let lab =
+            Self { name: name.to_owned(), plan: file.plan.clone(), directory, cgroups, helper };
+        match build(&lab, file) {
+            Ok(warnings) => Ok(Started { lab, guardian, warnings }),
+            Err(error) => {
+                // After a failure here, the guardian tries again.
+                let _ = lab.directory.remove().and_then(|()| guardian.dismiss());
+                Err(error)
+            }
+        }
+    }
+}
+
+/// Returns the empty, locked directory for a new lab. The remains of an earlier one are removed.
+fn claim(name: &str) -> Result<Directory> {
+    loop {
+        let directory = Directory::make(name)?;
+        if !directory.is_marked() {
+            return Ok(directory);
+        }
+        if Lab::open(name).is_ok_and(|lab| lab.is_up()) {
+            let hint = format!("use another --name, or remove it: weft lab down --name {name}");
+            return Err(Error::new(format!("lab {name}"), "it is already up").hint(hint));
+        }
+        directory.remove()?;
+    }
+}
+
+fn build(lab: &Lab, file: &LabFile) -> Result<Vec<String>> {
+    lab.save()?;
+    lab.cgroups.clone().create()?;
+    let switch = lab.create_switch()?;
+    switch.route()?;
+    process::each(&lab.plan.sites, |site| create_site(lab, switch, site))?;
+    process::each(lab.nodes(), |node| {
+        node.set_program(node.plan.program.as_deref().unwrap_or(lab.helper.path()))?;
+        node.start()
+    })?;
+    images::load(lab, &file.images)?;
+    let warnings = cluster::form(lab)?;
+    file.stacks.iter().try_for_each(|stack| cluster::deploy(lab, stack))?;
+    lab.set_ready()?;
+    lab.directory.unlock()?;
+    Ok(warnings)
+}
+
+fn create_site(lab: &Lab, switch: Segment, plan: &SitePlan) -> Result {
+    let site =
+        Site::at(switch, plan.layout(), |name| Ok(lab.create_router(name)?.pid()))?.create()?;
+    let mut nodes = lab.plan.nodes.iter().filter(|node| lab.plan.site_of(node).name == plan.name);
+    if plan.nat == Nat::OneToOne {
+        nodes.try_for_each(|node| site.map(node.address, lab.plan.public_address(node)))?;
+    } else if let (Nat::Forwarded, Some(first)) = (plan.nat, nodes.next()) {
+        let more = plan.forward.iter().cloned().flatten();
+        let mut ports = cluster_ports(first.port);
+        ports.extend(more.flat_map(|port| [(Protocol::Tcp, port), (Protocol::Udp, port)]));
+        site.forward(&ports, first.address)?;
+    }
+    Ok(())
+}

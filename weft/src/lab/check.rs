@@ -1,0 +1,101 @@
+//! Reads a lab file, and checks the flags, stack files and images that it names.
+
+use std::{ffi::OsString, path::Path};
+
+use weft_cli::{
+    args::{
+        Command,
+        stack::{StackCommand, StackFiles},
+    },
+    commands::{
+        image::pin::image_of,
+        stack::files::{self, with_options, with_warnings},
+    },
+    error::{CliError, Result},
+    parse::{self, ParseError},
+    process::block_on,
+};
+use weft_compose::Node;
+use weft_lab::{
+    Helper,
+    file::{self, Images, LabFile, Stack, Unchecked},
+};
+
+use super::failed;
+
+pub(super) fn all(path: &Path) -> Result<LabFile> {
+    if path != Path::new("-") && !path.exists() {
+        let hint = "write one with `nodes: {n1: {}, n2: {}}`, or name another with --file";
+        return Err(CliError::refused(path.display().to_string(), "no such file").or_hint(hint));
+    }
+    let read = |warnings: &mut _| with_options(&files(path), |it| Ok(file::read(it, warnings)?));
+    let mut file = block_on(async |context| with_warnings(context, read))?;
+    let helper = Helper::own().map_err(failed)?;
+    for part in &file.unchecked {
+        match part {
+            Unchecked::Flag { command, flag, place } => {
+                let hint = format!("the keys are the flags of `weft {command}`");
+                let words = command.split(' ').chain([flag.as_str()]);
+                parsed(words.map(Into::into), place).map_err(|error| error.or_hint(hint))?;
+            }
+            Unchecked::Image(place) => stored(&helper, place.text(), place)?,
+        }
+    }
+    file.stacks.iter().try_for_each(|it| stack(&helper, it, &mut file.images))?;
+    Ok(file)
+}
+
+/// Returns the name in a lab file.
+pub(super) fn name(path: &Path) -> Result<Option<String>> {
+    with_options(&files(path), |options| Ok(file::read(options, &mut Vec::new())?.name))
+}
+
+fn files(path: &Path) -> StackFiles {
+    StackFiles { compose_file: vec![path.to_owned()], ..StackFiles::default() }
+}
+
+/// Parses a command line, and moves its error to a place in the file.
+fn parsed(words: impl IntoIterator<Item = OsString>, place: &Node) -> Result<Command> {
+    let argv = Vec::from_iter([OsString::from("weft")].into_iter().chain(words));
+    let why = match parse::read(&argv, weft_daemon::args::add_to) {
+        Ok(cli) => return Ok(cli.command),
+        Err(ParseError::Clap(command, error)) => parse::usage_message(&command, &error),
+        Err(ParseError::Unsupported(error)) => error.to_string(),
+    };
+    let why = why.lines().next().unwrap_or_default().trim_start_matches("error: ");
+    Err(place.diagnostic(why).into())
+}
+
+/// Checks a stack file as its deployment would, and adds its images.
+fn stack(helper: &Helper, stack: &Stack, images: &mut Images) -> Result {
+    let words = ["stack", "deploy", &stack.name, "--compose-file"].map(OsString::from);
+    let command = parsed(words.into_iter().chain([stack.file.clone().into()]), &stack.place)?;
+    let Command::Stack(StackCommand::Deploy(args)) = command else { return Ok(()) };
+    // The deployment prints the warnings.
+    let deployment = files::read_deployment(&args, &mut Vec::new())?;
+    for image in deployment.request.services.iter().map(image_of) {
+        if let Some(dir) = image.strip_prefix("rootfs:") {
+            if !Path::new(dir).is_dir() {
+                let error = stack.place.diagnostic(format!("the image {image} is not a directory"));
+                return Err(error.hint("create the directory before the lab").into());
+            }
+        } else if !image.starts_with("oci:") && !images.names.iter().any(|name| name == image) {
+            match stored(helper, image, &stack.place) {
+                Ok(()) => images.names.push(image.to_owned()),
+                // An archive may have it.
+                Err(_) if !images.archives.is_empty() => {}
+                Err(error) => return Err(error),
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Checks that the machine's own daemon has an image.
+fn stored(helper: &Helper, image: &str, place: &Node) -> Result {
+    helper.find_image(image).map_err(|error| {
+        let why = format!("cannot take the image {image} from this machine: {}", error.why);
+        let hint = format!("list an archive under `images`, or first run: weft pull {image}");
+        place.diagnostic(why).hint(hint).into()
+    })
+}
