@@ -9,7 +9,7 @@ use std::{
 };
 
 use tokio::sync::watch;
-use weft_model::{Network, Node, Service, State, Task, state::Pair};
+use weft_model::{Network, Node, Service, State, Task, fault::Fault, state::Pair};
 use weft_proto::{convert::seen, v1::WatchKind};
 
 use crate::store::Store;
@@ -23,6 +23,7 @@ pub(crate) enum Object {
     Network(Arc<Network>),
     Service(Arc<Service>),
     Task(Arc<Task>),
+    Fault(Arc<Fault>),
 }
 
 #[derive(Clone, Debug)]
@@ -142,6 +143,7 @@ fn changes(before: &State, after: &State) -> Vec<Event> {
     compare(&before.changed_networks(after), Object::Network, &mut events);
     compare(&before.changed_services(after), Object::Service, &mut events);
     compare(&before.changed_tasks(after), Object::Task, &mut events);
+    compare(&before.changed_faults(after), Object::Fault, &mut events);
     events.extend(shown_otherwise(before, after));
     events
 }

@@ -48,6 +48,7 @@ pub(crate) fn single_manager_commands(
         }
     }
     commands.extend(demotions);
+    commands.extend(state.faults().map(|fault| Command::RemoveFault { id: fault.id }));
     commands
 }
 

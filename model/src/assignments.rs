@@ -6,6 +6,7 @@
 
 mod change;
 mod discovery;
+mod fault;
 mod group;
 mod ingress;
 mod items;
@@ -26,6 +27,7 @@ use serde::{Deserialize, Serialize};
 pub use self::{
     change::{Change, Patch},
     discovery::{Site, UnplacedItem},
+    fault::{FaultItem, FaultedNode},
     group::Group,
     ingress::GatewayItem,
     items::Items,
@@ -35,6 +37,7 @@ pub use self::{
     services::{ServiceGroups, ServiceItems},
 };
 use crate::{
+    fault::FaultId,
     id::{AttachmentId, ClusterId, NetworkId, NodeId, ServiceId, TaskId},
     object::{ExternalAttachment, Holder, Network, Node, NodeState, Service, Task, VolumeMark},
     root::RootsItem,
@@ -73,6 +76,8 @@ pub enum Key {
     /// An external network namespace on the node.
     #[serde(rename = "Foreign")]
     External(AttachmentId),
+    /// A fault that concerns the node or its tasks.
+    Fault(FaultId),
 }
 
 /// An object that a node needs to know.
@@ -90,6 +95,7 @@ pub enum Item {
     Secret(Result<SecretData, String>),
     #[serde(rename = "Foreign")]
     External(Arc<ExternalAttachment>),
+    Fault(Arc<FaultItem>),
 }
 
 /// Settings shared by all nodes.
@@ -385,6 +391,7 @@ impl State {
             items.insert(Key::Node, Item::Node(item));
             self.add_networks(node, &mut items);
             self.add_ingress(own, &mut items);
+            self.add_faults(node, &mut items);
             // A task stays assigned until it is deleted from the state, so that its logs can be
             // read.
             for task in self.tasks_on(node) {

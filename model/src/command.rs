@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 pub use crate::request::{Digest, Named};
 use crate::{
+    fault::{FaultId, FaultSpec},
     id::{
         AttachmentId, ContainerId, NetworkId, NodeId, PointToPointId, SecretId, ServiceId, TaskId,
     },
@@ -521,6 +522,21 @@ pub enum Command {
     FinishRootRotation {
         id: String,
     },
+    /// Stores a fault that has not begun, under the next number.
+    AddFault {
+        spec: Arc<FaultSpec>,
+        ends: Time,
+    },
+    /// Stores that a fault has begun or was renewed.
+    SetFaultEnd {
+        id: FaultId,
+        serial: u64,
+        ends: Time,
+    },
+    /// Deletes a fault. A missing one is not an error.
+    RemoveFault {
+        id: FaultId,
+    },
 }
 
 impl Command {
@@ -560,6 +576,7 @@ impl Command {
                 spec.check()
             }
             Self::CreatePolicy { policy, .. } => policy.check(),
+            Self::AddFault { spec, .. } => spec.check(),
             Self::CreateService { spec, .. } | Self::UpdateService { spec, .. } => spec.check(),
             Self::CreateContainer { spec, .. } => spec.check(),
             Self::Connect { spec, .. } => spec.check(),

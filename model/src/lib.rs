@@ -10,6 +10,7 @@ mod backoff;
 pub mod check;
 pub mod command;
 pub mod error;
+pub mod fault;
 #[doc(hidden)]
 pub mod fixtures;
 pub mod id;

@@ -106,6 +106,15 @@ impl Rejected {
         }
     }
 
+    /// Returns the error for a fault in a cluster that has not allowed them.
+    pub fn faults_not_allowed() -> Self {
+        Self::Forbidden {
+            what: "cannot add a fault".to_owned(),
+            why: "faults are turned off in this cluster".to_owned(),
+            hint: "weft cluster update --allow-faults".to_owned(),
+        }
+    }
+
     /// Returns the error for a network with IPv6 on nodes whose kernel lacks it.
     pub fn no_ipv6(network: &str, why: &str) -> Self {
         Self::Forbidden {
@@ -165,6 +174,7 @@ fn listing(kind: &str) -> Option<&'static str> {
         CLIENT_CERTIFICATE => "weft cluster client-cert --ls",
         "config" => "weft config ls",
         "container" => "weft container ls --all",
+        "fault" => "weft fault ls",
         "network" => "weft network ls",
         "node" => "weft node ls",
         "plugin" => "weft plugin ls",

@@ -11,6 +11,7 @@ mod container;
 mod difference;
 mod endpoint;
 mod external;
+mod fault;
 mod indexed;
 mod ingress;
 mod journal;
@@ -43,6 +44,7 @@ pub use local::SubnetConstraints;
 use self::indexed::{Indexed, Referent};
 use crate::{
     command::{Applied, Command, Digest, Named, Outcome, Proposal},
+    fault::{Fault, FaultId},
     id::{AttachmentId, ContainerId, NodeId, PointToPointId, RequestId, SecretId},
     object::{
         Attachment, ClientCertificate, Cluster, Container, ExternalAttachment, Network, Node,
@@ -93,6 +95,10 @@ pub struct State {
     forgotten: Map<String, BTreeSet<NodeId>>,
     #[serde(default, skip_serializing_if = "is_default")]
     releases: Arc<BTreeSet<Release>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    faults: Map<FaultId, Fault>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    last_fault: FaultId,
     // Older snapshots lack these fields.
     #[serde(default, rename = "foreigners")]
     externals: Map<AttachmentId, ExternalAttachment>,
@@ -187,6 +193,9 @@ impl State {
             }
             Command::CreatePolicy { network, policy } => self.create_policy(*network, policy),
             Command::RemovePolicy { name } => self.remove_policy(name),
+            Command::AddFault { spec, ends } => self.add_fault(spec, *ends),
+            Command::SetFaultEnd { id, serial, ends } => self.set_fault_end(*id, *serial, *ends),
+            Command::RemoveFault { id } => Ok(self.remove_fault(*id)),
             Command::CreateService { id, spec, vips } => self.create_service(*id, spec, vips),
             Command::UpdateService { id, expect, spec, vips, kind } => {
                 self.update_service(*id, *expect, spec, vips, *kind)

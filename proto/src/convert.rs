@@ -10,6 +10,7 @@ mod credentials;
 pub mod details;
 pub mod differences;
 pub mod environment;
+pub mod fault;
 mod field;
 pub mod mask;
 pub mod network;

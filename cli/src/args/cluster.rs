@@ -102,6 +102,9 @@ pub struct InitArgs {
     /// Enable manager autolocking (requires an unlock key to start a stopped manager)
     #[arg(long)]
     pub autolock: bool,
+    /// Allow weft fault add, for test clusters
+    #[arg(long)]
+    pub allow_faults: bool,
     /// Force a new cluster from the current state, with this node as the only manager
     #[arg(long)]
     pub force_new_cluster: bool,
@@ -236,7 +239,7 @@ pub struct LeaveArgs {
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("setting").required(true).multiple(true)
-    .args(["task_history_limit", "cert_expiry", "encrypt_overlays", "wireguard_port", "key_rotation", "autolock", "daemon_grace_period"]))]
+    .args(["task_history_limit", "cert_expiry", "encrypt_overlays", "wireguard_port", "key_rotation", "autolock", "daemon_grace_period", "allow_faults"]))]
 pub struct UpdateArgs {
     /// Task history retention limit per slot
     #[arg(long, value_name = "N")]
@@ -256,6 +259,9 @@ pub struct UpdateArgs {
     /// Change manager autolocking setting
     #[arg(long)]
     pub autolock: Option<bool>,
+    /// Allow weft fault add; false ends all faults
+    #[arg(long)]
+    pub allow_faults: Option<bool>,
     /// Time for which the tasks of a stopped daemon keep their traffic
     #[arg(long, value_name = "DURATION", value_parser = values::duration)]
     pub daemon_grace_period: Option<Duration>,

@@ -78,6 +78,7 @@ async fn init(client: &Client, args: InitArgs, context: &mut Context<'_>) -> Res
         force_new_cluster: args.force_new_cluster,
         request_id: request_id(),
         autolock: args.autolock,
+        allow_faults: args.allow_faults,
         ..Default::default()
     };
     let answer = once!(client, "cluster init", cluster.init(request))?;
@@ -162,6 +163,7 @@ async fn update(client: &Client, args: &UpdateArgs, context: &mut Context<'_>) -
         wireguard_port: args.wireguard_port.map(u32::from),
         key_rotation: args.key_rotation.map(duration),
         autolock: args.autolock,
+        allow_faults: args.allow_faults,
         daemon_grace_period: args.daemon_grace_period.map(duration),
         request_id: request_id(),
         ..Default::default()

@@ -241,7 +241,7 @@ impl Waiter<'_> {
         let id = match &message.object {
             Some(Object::Service(service)) => &service.id,
             Some(Object::Task(task)) => &task.service_id,
-            Some(Object::Node(_) | Object::Network(_)) => return false,
+            Some(Object::Node(_) | Object::Network(_) | Object::Fault(_)) => return false,
             None => return self.change_all(|tracker| tracker.apply(message.clone())),
         };
         let at = self.by_id.get(id).copied();

@@ -1,14 +1,17 @@
 //! The policy API.
 
-use std::{num::NonZeroU16, sync::Arc};
+use std::sync::Arc;
 
 use tonic::{Request, Response, Status};
 use weft_model::{
     Command, Network, Proposal, Service, State,
-    spec::{Field, Invalid, Policy, Protocol},
+    spec::{Field, Invalid, Policy},
 };
 use weft_proto::{
-    convert::status::{invalid, refused},
+    convert::{
+        fault::port_of,
+        status::{invalid, refused},
+    },
     v1::{self, policy_service_server::PolicyService},
 };
 
@@ -63,7 +66,8 @@ fn creation(state: &State, wire: &v1::Policy) -> Result<Command, Status> {
     let network = resolve::network(state, &wire.network)?;
     let from = member(state, &network, Field::PolicyFrom, &wire.from_service)?;
     let to = member(state, &network, Field::PolicyTo, &wire.to_service)?;
-    let ports = wire.ports.iter().map(|text| port_of(text)).collect::<Result<_, _>>()?;
+    let ports = wire.ports.iter().map(|text| port_of(Field::PolicyPort, text));
+    let ports = ports.collect::<Result<_, _>>().map_err(|error| invalid(&error))?;
     let name = if wire.name.is_empty() { free_name(state, &from, &to) } else { wire.name.clone() };
     let policy = Arc::new(Policy { name, from, to, ports });
     Ok(Command::CreatePolicy { network: network.id, policy })
@@ -82,14 +86,6 @@ fn member(state: &State, network: &Network, field: Field, text: &str) -> Result<
 
 fn is_on(service: &Service, network: &Network) -> bool {
     service.spec.networks.iter().any(|usage| usage.network == network.id)
-}
-
-fn port_of(text: &str) -> Result<(Protocol, u16), Status> {
-    let (number, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
-    match (protocol.parse(), number.parse::<NonZeroU16>()) {
-        (Ok(protocol), Ok(number)) => Ok((protocol, number.get())),
-        _ => Err(invalid(&Invalid::new(Field::PolicyPort, text, "must be like 5432/tcp"))),
-    }
 }
 
 /// Returns `web-to-db`, or `web-to-db-2` if that is taken. Long names are cut to fit.

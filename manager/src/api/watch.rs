@@ -13,7 +13,7 @@ use weft_proto::{
     convert::{
         details::with_reason,
         environment::shown_to,
-        network,
+        fault, network,
         reason::Reason,
         service,
         status::{hinted, invalid},
@@ -33,7 +33,7 @@ use crate::{
 };
 
 /// Valid values of `WatchRequest.objects`.
-const WORDS: [&str; 4] = ["node", "network", "service", "task"];
+const WORDS: [&str; 5] = ["node", "network", "service", "task", "fault"];
 
 /// Hint for a revision from which a watch cannot continue.
 const START_AGAIN: &str = "start again from revision 0";
@@ -83,6 +83,8 @@ struct Filter {
     objects: Vec<String>,
     service: Option<ServiceId>,
     skip_other_services: bool,
+    /// Clients of earlier releases do not expect faults among all objects.
+    faults: bool,
 }
 
 impl Filter {
@@ -96,7 +98,8 @@ impl Filter {
             text => Some(resolve::service(state, text)?.id),
         };
         let skip_other_services = request.skip_other_services;
-        Ok(Self { objects: request.objects.clone(), service, skip_other_services })
+        let faults = request.with_faults || request.objects.iter().any(|word| word == "fault");
+        Ok(Self { objects: request.objects.clone(), service, skip_other_services, faults })
     }
 
     fn wants(&self, event: &Event) -> bool {
@@ -107,6 +110,7 @@ impl Filter {
                 ("service", !self.skip_other_services || self.service == Some(it.id))
             }
             Object::Task(task) => ("task", self.service.is_none_or(|id| task.service == id)),
+            Object::Fault(_) => return self.faults,
         };
         of_service && (self.objects.is_empty() || self.objects.iter().any(|it| it == word))
     }
@@ -223,6 +227,7 @@ impl OpenWatch {
             Object::Network(it) => watch_response::Object::Network(network::network(state, it)),
             Object::Service(it) => watch_response::Object::Service(service::service(state, it)),
             Object::Task(it) => watch_response::Object::Task(task::task(state, it)),
+            Object::Fault(it) => watch_response::Object::Fault(fault::fault(state, it)),
         };
         WatchResponse { revision, kind: event.kind.into(), object: Some(object) }
     }

@@ -42,6 +42,9 @@ pub struct ClusterSpec {
     /// Whether a missing ingress network is left to the user, who has removed it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub manual_ingress: bool,
+    /// Whether administrators may add faults.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub allow_faults: bool,
     /// See [`ClusterSpec::daemon_grace`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub daemon_grace_period: Option<Duration>,
@@ -75,6 +78,7 @@ impl Default for ClusterSpec {
             autolock: None,
             swarm_tuning: BTreeMap::new(),
             manual_ingress: false,
+            allow_faults: false,
             daemon_grace_period: None,
         }
     }

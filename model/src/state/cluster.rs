@@ -63,6 +63,9 @@ impl State {
                 hint: "remove the encrypted networks first".to_owned(),
             });
         }
+        if !spec.allow_faults {
+            self.faults = Default::default();
+        }
         self.change_cluster(|cluster| cluster.spec = spec.clone())
     }
 

@@ -49,6 +49,15 @@ impl State {
                 [self, next].into_iter().flat_map(|state| state.attachments_on(node.id));
             touched.networks.extend(attachments.map(|attachment| attachment.network));
         }
+        for fault in
+            self.changed_faults(next).iter().filter(|it| it.both().is_none()).flat_map(Pair::any)
+        {
+            touched.nodes.extend([self, next].iter().flat_map(|it| it.nodes_of_fault(&fault.spec)));
+        }
+        // The item of a fault has the host names of its nodes.
+        for fault in next.faults().filter(|_| !nodes.is_empty()) {
+            touched.nodes.extend(next.nodes_of_fault(&fault.spec));
+        }
         let bindings = self.changed_bindings(next);
         touched.nodes.extend(bindings.iter().flat_map(Pair::any).map(|binding| binding.node));
         for network in self.changed_networks(next) {

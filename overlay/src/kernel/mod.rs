@@ -16,6 +16,7 @@ pub(crate) mod codec;
 pub(crate) mod conntrack;
 pub mod engine;
 mod family;
+pub mod fault;
 pub mod firewall;
 pub mod forwarding;
 #[doc(hidden)]

@@ -16,13 +16,21 @@ const COPIED: u32 = 40;
 /// Most packets that are read at once: the length of the kernel's queue.
 const BATCH: usize = 1024;
 
-/// Returns the nftables expressions that send a packet to the queue, in order of preference. Some
-/// kernels have only the target of iptables.
+/// Returns the expressions of the sandbox's table that send a packet to its queue.
 pub(crate) fn expressions() -> [String; 2] {
+    expressions_for(NUMBER, 0)
+}
+
+/// Returns the nftables expressions that send a packet to a queue, in order of preference. Some
+/// kernels have only the target of iptables. Both have the same flags.
+pub(super) fn expressions_for(number: u16, flags: u16) -> [String; 2] {
     // The number of the first queue, the number of queues, and flags.
-    let info = [NUMBER, 1, 0, 0].map(u16::to_ne_bytes).concat();
+    let info = [number, 1, flags, 0].map(u16::to_ne_bytes).concat();
     let info: String = info.iter().map(|byte| format!("{byte:02x}")).collect();
-    [format!("queue num={NUMBER:#06x}"), format!("target name=\"NFQUEUE\" rev=3 info=0x{info}")]
+    [
+        format!("queue num={number:#06x} flags={flags:#06x}"),
+        format!("target name=\"NFQUEUE\" rev=3 info=0x{info}"),
+    ]
 }
 
 /// The open queue of one sandbox. Without it, the kernel drops the packets.
@@ -44,7 +52,7 @@ impl Queue {
         let copy = [&COPIED.to_be_bytes()[..], &[libc::NFQNL_COPY_PACKET as u8]].concat();
         // Without this flag the kernel would split large packets into segments.
         let flags = libc::NFQA_CFG_F_GSO.to_be_bytes();
-        let mut bind = message(libc::NFQNL_MSG_CONFIG, NLM_F_ACK);
+        let mut bind = message(NUMBER, libc::NFQNL_MSG_CONFIG, NLM_F_ACK);
         bind.put(libc::NFQA_CFG_CMD as u16, &[libc::NFQNL_CFG_CMD_BIND as u8, 0, 0, 0])
             .put(libc::NFQA_CFG_PARAMS as u16, &copy)
             .put(libc::NFQA_CFG_MASK as u16, &flags)
@@ -69,7 +77,7 @@ impl Queue {
     pub(crate) fn release(&mut self, held: &Held, repeat: bool) -> Result<(), KernelError> {
         let verdict = if repeat { libc::NF_REPEAT } else { libc::NF_DROP };
         // The verdict applies to all packets up to this one.
-        let mut batch = message(libc::NFQNL_MSG_VERDICT_BATCH, 0);
+        let mut batch = message(NUMBER, libc::NFQNL_MSG_VERDICT_BATCH, 0);
         batch.put(libc::NFQA_VERDICT_HDR as u16, &[verdict.to_be_bytes(), held.last].concat());
         self.0.tell(batch).map_err(|error| KernelError::io("release queued packets", &error))
     }
@@ -81,12 +89,12 @@ impl AsFd for Queue {
     }
 }
 
-fn message(kind: i32, flags: u16) -> Message {
-    let [high, low] = NUMBER.to_be_bytes();
+pub(super) fn message(number: u16, kind: i32, flags: u16) -> Message {
+    let [high, low] = number.to_be_bytes();
     Message::new(message_type(kind), NLM_F_REQUEST | flags, &[0, 0, high, low])
 }
 
-fn message_type(kind: i32) -> u16 {
+pub(super) fn message_type(kind: i32) -> u16 {
     (libc::NFNL_SUBSYS_QUEUE << 8 | kind) as u16
 }
 

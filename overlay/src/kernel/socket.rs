@@ -78,6 +78,12 @@ impl Socket {
         Self { fd, port: 0, sequence: 0, buffer: vec![0; BUFFER] }
     }
 
+    /// Enlarges the receive buffer, and lets a full one lose messages without an error.
+    pub(crate) fn tolerate_bursts(&self, size: i32) {
+        let _ = sys::set_buffer(&self.fd, sys::Buffer::Receive, size);
+        let _ = sys::set_option(&self.fd, SOL_NETLINK, libc::NETLINK_NO_ENOBUFS, 1);
+    }
+
     /// Returns the socket's own address, which notifications of its changes carry.
     pub(crate) fn port(&self) -> u32 {
         self.port

@@ -43,6 +43,7 @@ pub fn spec(spec: &ClusterSpec) -> v1::ClusterSpec {
         autolock,
         swarm_tuning,
         daemon_grace_period,
+        allow_faults,
         // The API shows the ingress network itself.
         manual_ingress: _,
     } = spec.clone();
@@ -56,6 +57,7 @@ pub fn spec(spec: &ClusterSpec) -> v1::ClusterSpec {
         wireguard_port: u32::from(wireguard_port),
         key_rotation: key_rotation.map(value::duration),
         autolock: autolock.is_some(),
+        allow_faults,
         swarm_tuning: Some(v1::SwarmTuning { values: swarm_tuning }),
         daemon_grace_period: Some(value::duration(daemon_grace_period.unwrap_or(DAEMON_GRACE))),
     }
@@ -67,8 +69,11 @@ pub fn spec(spec: &ClusterSpec) -> v1::ClusterSpec {
 /// # Errors
 /// The first field that cannot be parsed. The state checks the ranges.
 pub fn spec_of_init(request: &v1::InitRequest) -> Result<ClusterSpec, Invalid> {
-    let mut spec =
-        ClusterSpec { encrypt_overlays: request.encrypt_overlays, ..ClusterSpec::default() };
+    let mut spec = ClusterSpec {
+        encrypt_overlays: request.encrypt_overlays,
+        allow_faults: request.allow_faults,
+        ..ClusterSpec::default()
+    };
     if request.wireguard_port != 0 {
         spec.wireguard_port = wireguard_port(request.wireguard_port)?;
     }
@@ -122,6 +127,7 @@ pub fn spec_of_update(
         key_rotation,
         swarm_tuning,
         daemon_grace_period,
+        allow_faults,
         // The caller reads the rest.
         autolock: _,
         version: _,
@@ -132,6 +138,7 @@ pub fn spec_of_update(
     if let Some(expiry) = value::span(Field::CertExpiry, cert_expiry.as_ref())? {
         next.certificate_expiry = expiry;
     }
+    next.allow_faults = allow_faults.unwrap_or(next.allow_faults);
     next.manual_ingress = manual_ingress.unwrap_or(next.manual_ingress);
     next.encrypt_overlays = encrypt_overlays.unwrap_or(next.encrypt_overlays);
     if let Some(port) = wireguard_port {

@@ -164,7 +164,7 @@ impl Environment for v1::WatchResponse {
         match &mut self.object {
             Some(Object::Service(service)) => service.hide_environment(),
             Some(Object::Task(task)) => task.hide_environment(),
-            Some(Object::Node(_) | Object::Network(_)) | None => {}
+            Some(Object::Node(_) | Object::Network(_) | Object::Fault(_)) | None => {}
         }
     }
 }

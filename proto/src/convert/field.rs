@@ -93,6 +93,17 @@ pub(super) fn path(field: &Field) -> String {
         F::Gateway => "spec.ipam.gateway",
         F::AuxAddress => "spec.ipam.aux_addresses",
         F::OptionName | F::DriverOption(_) => "spec.options",
+        F::FaultSource => "spec.sources",
+        F::FaultTarget => "spec.targets",
+        F::FaultDirection => "spec.direction",
+        F::FaultPort | F::FaultPortCount => "spec.ports",
+        F::FaultEffect => "spec.partition",
+        F::FaultReject => "spec.reject",
+        F::FaultDelay => "spec.delay",
+        F::FaultJitter => "spec.jitter",
+        F::FaultLoss => "spec.loss_percent",
+        F::FaultRate => "spec.rate_bits_per_second",
+        F::FaultDuration => "duration",
         F::DefaultAddrPool => "default_addr_pools",
         // Programs know these by their keys.
         F::PolicyName

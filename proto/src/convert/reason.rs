@@ -68,4 +68,9 @@ reasons! {
     /// The certificate of the caller was issued by a root that has been rotated.
     FormerRoot = "FORMER_ROOT",
     NotAllowed = "NOT_ALLOWED",
+    FaultsNotAllowed = "FAULTS_NOT_ALLOWED",
+    /// No majority of the managers could reach each other during the fault.
+    FaultBreaksQuorum = "FAULT_BREAKS_QUORUM",
+    /// A node has not confirmed the fault, which was therefore withdrawn.
+    FaultNotConfirmed = "FAULT_NOT_CONFIRMED",
 }

@@ -79,7 +79,8 @@ impl Facts {
                     | Key::Task(_)
                     | Key::Secret(_)
                     | Key::TaskSecret(..)
-                    | Key::External(_),
+                    | Key::External(_)
+                    | Key::Fault(_),
                     _,
                 ) => {}
             }

@@ -143,7 +143,8 @@ impl<'a> AssignmentIndex<'a> {
                     | Key::Task(_)
                     | Key::Secret(_)
                     | Key::TaskSecret(..)
-                    | Key::External(_),
+                    | Key::External(_)
+                    | Key::Fault(_),
                     _,
                 ) => {}
             }

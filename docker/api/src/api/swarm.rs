@@ -85,6 +85,7 @@ impl InitRequest {
             // Docker does not have these.
             public_addr: String::new(),
             encrypt_overlays: false,
+            allow_faults: false,
             wireguard_port: 0,
             key_rotation: None,
         }

@@ -74,6 +74,7 @@ objects! {
         "EncryptOverlays" encrypt: Option<bool> [omitempty unsupported],
         "KeyRotation" key_rotation: Option<u64> [omitempty unsupported],
         "WireguardPort" wireguard_port: Option<u32> [omitempty unsupported],
+        "AllowFaults" allow_faults: Option<bool> [omitempty unsupported],
     }
 
     pub struct Dispatcher: Read {
@@ -126,6 +127,7 @@ impl Swarm {
             autolock,
             swarm_tuning: _,
             daemon_grace_period: _,
+            allow_faults,
         } = spec.unwrap_or_default();
         Self {
             id,
@@ -143,6 +145,7 @@ impl Swarm {
                     encrypt: Some(encrypt_overlays),
                     key_rotation: Some(nanoseconds(key_rotation)),
                     wireguard_port: Some(wireguard_port),
+                    allow_faults: Some(allow_faults),
                 },
                 dispatcher: Dispatcher::default(),
                 raft: Raft::default(),

@@ -68,12 +68,7 @@ pub(crate) fn read(text: &str) -> Option<Ruleset> {
             }
             "counter" => drop(ruleset.counters.insert(words.next()?.to_owned())),
             "rule" => rules.push((words.next()?.to_owned(), Vec::new())),
-            expression => {
-                let data = encode(&values(expression, &mut words)?);
-                let expression = [(NFTA_EXPR_NAME, string(expression)), (NFTA_EXPR_DATA, data)];
-                let (_, expressions) = rules.last_mut()?;
-                expressions.extend(encode(&[(NFTA_LIST_ELEM, encode(&expression))]));
-            }
+            _ => rules.last_mut()?.1.extend(expression(line)?),
         }
     }
     for (chain, expressions) in rules {
@@ -82,6 +77,15 @@ pub(crate) fn read(text: &str) -> Option<Ruleset> {
         ruleset.rules.entry(chain).or_default().push(rule);
     }
     Some(ruleset)
+}
+
+/// Parses the line of one expression. A rule is the concatenation of such results.
+pub(crate) fn expression(line: &str) -> Option<Vec<u8>> {
+    let mut words = line.split_whitespace();
+    let name = words.next()?;
+    let data = encode(&values(name, &mut words)?);
+    let expression = [(NFTA_EXPR_NAME, string(name)), (NFTA_EXPR_DATA, data)];
+    Some(encode(&[(NFTA_LIST_ELEM, encode(&expression))]))
 }
 
 /// Parses a set or a chain: its name, then its other attributes.

@@ -103,10 +103,19 @@ pub(crate) fn counters(
     socket: &mut Socket,
     family: u8,
 ) -> Result<BTreeMap<String, u64>, KernelError> {
+    counters_of(socket, family, NAME)
+}
+
+/// Like [`counters`], for a table of another name.
+pub(crate) fn counters_of(
+    socket: &mut Socket,
+    family: u8,
+    table: &str,
+) -> Result<BTreeMap<String, u64>, KernelError> {
     let question = message(NFT_MSG_GETOBJ, NLM_F_REQUEST | NLM_F_DUMP, family);
     let found = socket.dump("nftables counters", &question, |message, rows| {
         let get = |kind| attribute(message.body, NFGENMSG_LEN, kind);
-        let ours = get(NFTA_OBJ_TABLE).map(get_text).as_deref() == Some(NAME)
+        let ours = get(NFTA_OBJ_TABLE).map(get_text).as_deref() == Some(table)
             && message.body.first() == Some(&family);
         let number = |bytes: &[u8]| Some(u64::from_be_bytes(bytes.try_into().ok()?));
         let packets = get(NFTA_OBJ_DATA)
@@ -120,9 +129,9 @@ pub(crate) fn counters(
 }
 
 /// Returns the message that creates a counter, which starts at zero.
-fn new_counter(family: u8, name: &str) -> Message {
+pub(crate) fn new_counter(family: u8, table: &str, name: &str) -> Message {
     let mut new = message(NFT_MSG_NEWOBJ, NLM_F_REQUEST | NLM_F_ACK | NLM_F_CREATE, family);
-    new.text(NFTA_OBJ_TABLE, NAME)
+    new.text(NFTA_OBJ_TABLE, table)
         .text(NFTA_OBJ_NAME, name)
         .put(NFTA_OBJ_TYPE, &NFT_OBJECT_COUNTER.to_be_bytes())
         .nest(NFTA_OBJ_DATA, |data| {
@@ -186,7 +195,7 @@ pub(crate) fn create_parts(family: u8, rules: &Ruleset) -> Vec<Message> {
         new.put(NFTA_SET_ID, &id.to_be_bytes());
         new
     });
-    let counters = rules.counters.iter().map(|name| new_counter(family, name));
+    let counters = rules.counters.iter().map(|name| new_counter(family, NAME, name));
     let chains = rules.chains.values().map(|chain| item(family, NFT_MSG_NEWCHAIN, chain));
     sets.chain(counters).chain(chains).collect()
 }
