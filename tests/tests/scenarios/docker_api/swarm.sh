@@ -13,7 +13,9 @@ prints '*as a worker*' worker swarm join --token "$(docker swarm join-token -q w
 eventually prints 'n1 Ready n2 Ready' docker node ls --format '{{.Hostname}} {{.Status}}'
 gives 1 '*not a swarm manager*' worker node ls
 prints '' reader swarm join-token -q manager
+"$WEFT" node update --down-after 1m n2
 docker node update --label-add zone=b n2
+prints '*"DownAfter": 60000000000*' "$WEFT" node inspect n2
 docker swarm update --task-history-limit 3
 prints '*Retention Limit: 3*' docker info
 prints "$(docker node inspect -f '{{.ID}}' self)" docker info -f '{{range .Swarm.RemoteManagers}}{{.NodeID}}{{end}}'
@@ -97,7 +99,9 @@ prints '*LogDriver.Name has no effect*' docker service update -d --log-driver ge
 prints '*read as true*' "$WEFT" network create -d overlay -o encrypted=yes secure
 prints '*volume driver rexray*' docker service create -d --name far \
   --mount src=far,dst=/far,volume-driver=rexray,volume-opt=size=20,volume-label=weft.scope=node "$IMAGE"
+"$WEFT" service update -d --named-port-add peer=2380 --prefer-near node far
 docker service scale -d far=2
+prints '*"Port": 2380*"PreferNear": "node"*' "$WEFT" service inspect far
 prints '*"weft.scope": "node"*"rexray"*"size": "20"*' docker service inspect far
 gives 125 '*rexray*plugin not found*' docker run --mount src=far,dst=/far,volume-driver=rexray "$IMAGE"
 docker service rm far

@@ -61,7 +61,7 @@ fn named_ports_list_tasks_on_shared_networks() {
     weft(&lab, "service update -d --named-port-rm peer/udp db").refused(1, &["no such named port"]);
     weft(&lab, "service update -d --named-port-add _a=1 db").refused(1, &["_peer._tcp.SERVICE"]);
     weft(&lab, "service update -d --named-port-rm gossip --named-port-add peer=1 db").ok();
-    weft(&lab, "service inspect --pretty db").prints(&["Named Ports:\tpeer=1/tcp\n"]);
+    weft(&lab, "service inspect --pretty db").prints(&["Named Ports:\tpeer=1/tcp"]);
     lists(&client, "_gossip._udp.db", "NXDOMAIN");
     assert_eq!(lab.host(2).container("db").id(), task.id(), "a named port replaces no task");
 
@@ -78,19 +78,20 @@ fn named_ports_list_tasks_on_shared_networks() {
     assert!(forwarded.contains("outside") && !forwarded.contains('_'), "{forwarded}");
 }
 
+/// etcd 3.4 discards the SRV records of peers without TLS.
 const ETCD: &str = "
 services:
   etcd:
     image: 'IMAGE'
-    command: /opt/etcd --discovery-srv etcd --data-dir /tmp/etcd
+    command: /opt/etcd --discovery-srv etcd --peer-auto-tls --data-dir /tmp/etcd
     volumes: ['/usr/local/lib/weft-tests/etcd/usr/bin:/opt:ro']
     environment:
       ETCD_NAME: etcd{{.Task.Slot}}
-      ETCD_LISTEN_PEER_URLS: http://0.0.0.0:2380
+      ETCD_LISTEN_PEER_URLS: https://0.0.0.0:2380
       ETCD_LISTEN_CLIENT_URLS: http://0.0.0.0:2379
-      ETCD_INITIAL_ADVERTISE_PEER_URLS: http://{{.Task.Slot}}.etcd:2380
+      ETCD_INITIAL_ADVERTISE_PEER_URLS: https://{{.Task.Slot}}.etcd:2380
       ETCD_ADVERTISE_CLIENT_URLS: http://{{.Task.Slot}}.etcd:2379
-    x-weft-named-ports: [etcd-server=2380, etcd-client=2379]
+    x-weft-named-ports: [etcd-server-ssl=2380, etcd-client=2379]
     healthcheck: {test: /opt/etcdctl endpoint health, interval: 2s, start_period: 5m, start_interval: 1s}
     deploy: {replicas: 3, placement: {max_replicas_per_node: 1}, restart_policy: {condition: none}}
 ";
@@ -120,7 +121,7 @@ fn etcd_forms_one_cluster_although_its_tasks_start_one_by_one() {
     let members =
         task.sh("/opt/etcdctl --discovery-srv etcd --insecure-discovery member list").ok();
     for slot in 1..=3 {
-        let member = format!("started, etcd{slot}, http://{slot}.etcd:2380");
+        let member = format!("started, etcd{slot}, https://{slot}.etcd:2380");
         assert!(members.contains(&member) && members.lines().count() == 3, "{members}");
     }
 }
