@@ -61,7 +61,7 @@ impl Default for ManagerTimings {
             raft: Timings::default(),
             heartbeat: Duration::from_secs(1),
             silent: Duration::from_secs(3),
-            down: Duration::from_secs(8),
+            down: weft_model::spec::NodeSpec::DOWN_AFTER,
             debounce: Duration::from_millis(5),
             leader_wait: Duration::from_secs(2),
             members: Duration::from_millis(500),

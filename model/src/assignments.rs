@@ -493,7 +493,7 @@ impl State {
         };
         let runs = |id| self.task(id).is_some_and(|it| it.status.state == TaskState::Running);
         let silent = node.state == NodeState::Silent
-            && (self.marks_silent_tasks() || node.is_stopped())
+            && (self.marks_silent_tasks() && !node.spec.may_drop_out() || node.is_stopped())
             && self.network(attachment.network).is_some_and(|network| network.vni.is_some())
             && matches!(attachment.holder, Holder::Task(task) if runs(task));
         let starts = |id| {

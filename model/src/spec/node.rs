@@ -9,7 +9,8 @@ use crate::schema::is_default;
 
 /// Limits of [`NodeSpec::down_after`]. A node is silent after 3 s, and may need 2 s more to
 /// reconnect.
-const DOWN_AFTER: RangeInclusive<Duration> = Duration::from_secs(5)..=Duration::from_secs(86_400);
+const DOWN_AFTER_LIMITS: RangeInclusive<Duration> =
+    Duration::from_secs(5)..=Duration::from_secs(86_400);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Role {
@@ -65,9 +66,18 @@ pub struct NodeSpec {
 }
 
 impl NodeSpec {
+    /// Default of [`Self::down_after`].
+    pub const DOWN_AFTER: Duration = Duration::from_secs(8);
+
+    /// Returns whether the node is expected to drop out and return. The connections to its tasks
+    /// then wait for it until it is down.
+    pub fn may_drop_out(&self) -> bool {
+        self.down_after.is_some_and(|time| time > Self::DOWN_AFTER)
+    }
+
     /// Validates [`Self::down_after`].
     pub fn check_down_after(&self) -> Result<(), Invalid> {
-        let Some(time) = self.down_after.filter(|time| !DOWN_AFTER.contains(time)) else {
+        let Some(time) = self.down_after.filter(|time| !DOWN_AFTER_LIMITS.contains(time)) else {
             return Ok(());
         };
         Err(Invalid::new(Field::DownAfter, format!("{time:?}"), "must be from 5s to 24h")

@@ -86,7 +86,11 @@ fn node_keeps_its_tasks_for_its_own_time() {
     weft(&lab, "node update --down-after 1h --label-add line=dsl n2").ok();
     weft(&lab, "node update --availability active n2").ok();
     weft(&lab, "node inspect --pretty n2").prints(&["Down after:\t\t1h0m0s", "line=dsl"]);
-    lab.serve("web", &words("--constraint node.labels.line==dsl"));
+    lab.network("shop", "10.20.0.0/24");
+    lab.serve("web", &words("--network shop --constraint node.labels.line==dsl"));
+    let client = lab.clients("shop").remove(0);
+    let vip = client.eventually("web has a name", 10, |c| c.lookup("web")).remove(0);
+    let mut connection = connect(client.pid().expect("a process") as u32, &format!("{vip}:80"));
     let tasks = || weft(&lab, "service ps -q web").ok();
     let before = tasks();
 
@@ -99,7 +103,12 @@ fn node_keeps_its_tasks_for_its_own_time() {
     assert_eq!(tasks(), before);
     let doctor = weft(&lab, "doctor").stdout;
     assert!(doctor.contains("replaced only after 1h0m0s"), "{doctor}");
+    lab.heal();
+    connection.echo("line").expect("the connection has waited for the node");
 
+    eventually("n2 is back", TIMEOUT, || status("n2").is("ready"));
+    lab.cut(2);
+    eventually("n2 is silent", TIMEOUT, || status("n2").is("disconnected"));
     weft(&lab, "node update --down-after default n2").ok();
     eventually("n2 is down", TIMEOUT, || status("n2").is("down"));
     assert!(!weft(&lab, "node inspect n2").ok().contains("DownAfter"));
