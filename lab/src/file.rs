@@ -4,6 +4,7 @@ mod nodes;
 mod sites;
 #[cfg(test)]
 mod tests;
+mod vm;
 
 use std::path::{Path, PathBuf};
 
@@ -51,6 +52,8 @@ pub struct Images {
     /// Images in the store of the machine's own daemon.
     pub names: Vec<String>,
     pub archives: Vec<PathBuf>,
+    /// Directories that stacks use as images. VMs get a copy.
+    pub directories: Vec<String>,
 }
 
 #[derive(Debug)]
@@ -160,7 +163,7 @@ fn images(root: &Node, directory: &Path, unchecked: &mut Vec<Unchecked>) -> Resu
         if text.starts_with(['.', '/']) || ARCHIVE_ENDINGS.iter().any(|it| text.ends_with(it)) {
             images.archives.push(existing(item, directory.join(text))?);
         } else if text.starts_with("rootfs:") || text.starts_with("oci:") {
-            let hint = "nodes see the machine's directories; name it only where it is used";
+            let hint = "name it only where it is used; a VM gets it from a stack, or with `files`";
             return Err(item.diagnostic("a directory need not be loaded").hint(hint));
         } else {
             images.names.push(item.parse(values::image)?);

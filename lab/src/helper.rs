@@ -14,6 +14,7 @@ use crate::{
     guardian::{self, GUARD},
     namespaces::{self, ENTER, HOLD},
     process::READY,
+    vm,
 };
 
 /// Runs a helper with the arguments after [`VERB`]. The exit codes are those of `weft exec`.
@@ -44,6 +45,12 @@ fn run(arguments: &[OsString]) -> Result<ExitCode> {
             guardian::guard(report(guardian::prepare(Path::new(first)))?)?;
             Ok(ExitCode::SUCCESS)
         }
+        (Some(vm::SUPERVISE), [machine, socket]) => {
+            vm::supervise(first.as_ref(), &machine.to_string_lossy(), socket.as_ref())?;
+            Ok(ExitCode::SUCCESS)
+        }
+        (Some(vm::EXEC), command) => vm::exec(first.as_ref(), command),
+        (Some(vm::AGENT), []) => vm::agent(first.as_ref()).map(|()| ExitCode::SUCCESS),
         _ => Err(invalid()),
     }
 }

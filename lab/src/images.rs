@@ -36,7 +36,7 @@ pub(crate) fn load(lab: &Lab, images: &Images) -> Result {
 
 fn load_archive(lab: &Lab, archive: &Path) -> Result {
     let what = archive.display().to_string();
-    process::each(lab.nodes(), |node| {
+    process::each(lab.nodes().filter(|node| node.plan.has_daemon()), |node| {
         process::output(&what, node.client().args(["load", "--input"]).arg(archive)).map(drop)
     })
 }

@@ -4,6 +4,7 @@
 //! lab that exists, [`Node`] one of its nodes, and `directory` its files and its removal. Below
 //! these are the parts, which the project's own tests use too: [`Site`] with its [`Nat`],
 //! [`Segment`], [`Namespaces`] and [`Cgroups`]. [`helper`] is the entry of their processes.
+//! [`vm`] has the nodes that are virtual machines.
 //!
 //! **Architecture invariant:** a lab consists of one directory, and of the processes in one cgroup.
 //! Namespaces, mounts and links end with these processes.
@@ -28,6 +29,7 @@ mod process;
 mod segment;
 mod site;
 mod up;
+pub mod vm;
 
 pub use cgroups::Cgroups;
 pub use directory::{Directory, PARENT_VARIABLE};

@@ -1,5 +1,7 @@
 //! One node of a lab: its start, its two ways to stop, and commands inside it.
 
+mod machine;
+
 use std::{
     ffi::OsString,
     fs::{self, File},
@@ -20,6 +22,7 @@ use crate::{
     namespaces::{Namespaces, Setup},
     plan::NodePlan,
     process::{self, wait_for},
+    vm,
 };
 
 /// The run directory as the node sees it. It keeps the paths of the daemon's sockets short.
@@ -95,6 +98,9 @@ impl Lab {
 
 impl Node<'_> {
     pub fn state(&self) -> State {
+        if let Some(vm) = &self.plan.vm {
+            return self.state_of_vm(vm);
+        }
         match (self.namespaces(), self.daemon_pid()) {
             (Some(_), Some(_)) => State::Running,
             (Some(_), None) => State::Failed,
@@ -107,7 +113,7 @@ impl Node<'_> {
         format!("unix://{}", self.socket().display())
     }
 
-    /// Returns the daemon's log, which includes all its starts.
+    /// Returns the daemon's log, or the console of a VM, with all starts.
     pub fn log(&self) -> PathBuf {
         self.dir.join("log")
     }
@@ -127,6 +133,9 @@ impl Node<'_> {
             return Ok(());
         }
         self.power_off()?;
+        if let Some(vm) = &self.plan.vm {
+            return self.boot(vm);
+        }
         let site = self.lab.site(self.lab.plan.site_of(self.plan))?;
         let setup = self.setup().about(self.dir.display())?;
         let host = self.cgroups.clone().create()?.child("host");
@@ -142,7 +151,8 @@ impl Node<'_> {
     pub fn stop(&self) -> Result {
         if let Some(pid) = self.daemon_pid() {
             signal(&[pid.cast_signed()], Signal::SIGTERM);
-            wait_for(STOP_TIMEOUT, || self.daemon_pid().is_none());
+            let limit = if self.plan.vm.is_some() { vm::STOP_TIMEOUT } else { STOP_TIMEOUT };
+            wait_for(limit, || self.daemon_pid().is_none());
         }
         let holder = self.namespaces().map(|namespaces| namespaces.pid().cast_signed());
         let others = || {
@@ -169,6 +179,9 @@ impl Node<'_> {
             Error::new(self.what(), "it is stopped")
                 .hint(format!("weft lab start --name {lab} {name}"))
         };
+        if self.plan.vm.is_some() {
+            return self.command_in_vm(argv).ok_or_else(stopped);
+        }
         let dir = std::env::current_dir().unwrap_or_else(|_| "/".into());
         let mut command = self.namespaces().ok_or_else(stopped)?.command(&dir, argv);
         let mut path = OsString::from(format!("{RUN_DIR}-bin:"));
@@ -216,24 +229,25 @@ impl Node<'_> {
         if is_decided && self.weft(&["version"]).is_ok() {
             return Ok(());
         }
-        let log = fs::read(self.log()).unwrap_or_default();
-        let log = String::from_utf8_lossy(&log);
+        Err(self.failed_start(&String::from_utf8_lossy(&fs::read(self.log()).unwrap_or_default())))
+    }
+
+    /// Returns the error at the end of the daemon's log.
+    fn failed_start(&self, log: &str) -> Error {
         let mut lines = log.lines().rev().peekable();
         let hint = lines.next_if(|line| line.starts_with("hint: ")).map(|it| it[6..].to_owned());
         let last = lines.next().unwrap_or("it wrote no log").trim_start_matches("error: ");
-        Err(Error { hint, ..Error::new(self.what(), format!("the daemon did not start: {last}")) })
+        Error { hint, ..Error::new(self.what(), format!("the daemon did not start: {last}")) }
     }
 
     /// Writes the node's own files of /etc, and returns its view of the machine.
     fn setup(&self) -> io::Result<Setup> {
-        let (plan, name) = (&self.lab.plan, &self.plan.name);
+        let name = &self.plan.name;
         fs::create_dir_all(self.run_dir())?;
         fs::create_dir_all(self.dir.join("etc"))?;
-        let line = |to: &NodePlan| format!("{} {}\n", plan.address_between(self.plan, to), to.name);
-        let hosts = String::from_iter(plan.nodes.iter().map(line));
         let files = [
             ("hostname", format!("{name}\n")),
-            ("hosts", format!("127.0.0.1 localhost\n::1 localhost\n{hosts}")),
+            ("hosts", self.hosts()),
             ("machine-id", format!("{:032x}\n", self.plan.number)),
             ("resolv.conf", String::new()),
         ];
@@ -250,6 +264,14 @@ impl Node<'_> {
             mounts.push(bind(&own, &Path::new("/etc").join(file)));
         }
         Ok(Setup { hostname: Some(name.clone()), mounts, dir: None })
+    }
+
+    /// Returns the text of the node's /etc/hosts.
+    fn hosts(&self) -> String {
+        let plan = &self.lab.plan;
+        let line = |to: &NodePlan| format!("{} {}\n", plan.address_between(self.plan, to), to.name);
+        let hosts = String::from_iter(plan.nodes.iter().map(line));
+        format!("127.0.0.1 localhost\n::1 localhost\n{hosts}")
     }
 
     fn socket(&self) -> PathBuf {

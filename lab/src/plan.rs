@@ -6,7 +6,7 @@ use std::{net::Ipv4Addr, ops::RangeInclusive, path::PathBuf, time::Duration};
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 
-use crate::{nat::Nat, site::Layout};
+use crate::{nat::Nat, site::Layout, vm::Vm};
 
 /// The switch's own address. Public addresses are from the range for benchmarks (RFC 2544).
 pub const SWITCH: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(198, 18, 0, 254), 24);
@@ -61,6 +61,8 @@ pub struct NodePlan {
     pub labels: Vec<String>,
     /// Flags of the daemon.
     pub daemon: Vec<String>,
+    /// `None` for a node in namespaces.
+    pub vm: Option<Vm>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -139,6 +141,10 @@ impl SitePlan {
 }
 
 impl NodePlan {
+    pub fn has_daemon(&self) -> bool {
+        self.vm.as_ref().is_none_or(|vm| vm.has_daemon)
+    }
+
     /// Returns the name of the node's port at the bridge of its site.
     pub(crate) fn link(&self) -> String {
         format!("node{}", self.number)

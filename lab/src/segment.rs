@@ -62,7 +62,7 @@ impl Segment {
 }
 
 /// A node keeps its MAC address when it starts again, so that its neighbours need not ask for it.
-fn mac(address: Ipv4Addr) -> Mac {
+pub(crate) fn mac(address: Ipv4Addr) -> Mac {
     let [a, b, c, d] = address.octets();
     Mac([0x02, 0x4c, a, b, c, d])
 }

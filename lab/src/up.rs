@@ -1,5 +1,7 @@
 //! Builds a lab, completely or not at all.
 
+use std::collections::BTreeSet;
+
 use weft_overlay::Protocol;
 
 use crate::{
@@ -11,10 +13,11 @@ use crate::{
     images,
     lab::Lab,
     nat::{Nat, cluster_ports},
-    plan::SitePlan,
+    plan::{Plan, SitePlan},
     process::{self, Helper},
     segment::Segment,
     site::Site,
+    vm,
 };
 
 /// A new lab. It ends with this process, unless its guardian is dismissed.
@@ -29,11 +32,11 @@ impl Lab {
     /// Creates a lab, and waits until its nodes and stacks are ready.
     pub fn up(name: &str, file: &LabFile) -> Result<Started> {
         let helper = Helper::own()?;
+        let plan = with_vms(file, &helper)?;
         let directory = claim(name)?;
         let guardian = Guardian::start(&helper, directory.path())?;
         let cgroups = directory.mark(name)?;
-        let lab =
-            Self { name: name.to_owned(), plan: file.plan.clone(), directory, cgroups, helper };
+        let lab = Self { name: name.to_owned(), plan, directory, cgroups, helper };
         match build(&lab, file) {
             Ok(warnings) => Ok(Started { lab, guardian, warnings }),
             Err(error) => {
@@ -43,6 +46,20 @@ impl Lab {
             }
         }
     }
+}
+
+/// Returns the plan of a file whose VMs are able to start.
+fn with_vms(file: &LabFile, helper: &Helper) -> Result<Plan> {
+    let mut plan = file.plan.clone();
+    for vm in plan.nodes.iter_mut().filter_map(|node| node.vm.as_mut()) {
+        let directories = BTreeSet::from_iter(&file.images.directories);
+        vm.files.extend(directories.into_iter().map(|dir| (dir.clone(), dir.into())));
+    }
+    vm::prepare(&Vec::from_iter(plan.nodes.iter().filter_map(|node| {
+        let program = node.program.as_deref().unwrap_or(helper.path());
+        Some((node.name.as_str(), node.vm.as_ref()?, program))
+    })))?;
+    Ok(plan)
 }
 
 /// Returns the empty, locked directory for a new lab. The remains of an earlier one are removed.

@@ -8,11 +8,11 @@ use std::{
 use nix::unistd::{AccessFlags, access};
 use weft_compose::{
     Node, PAIRS, Result,
-    Shape::{self, Choice, File, Object, Text},
+    Shape::{self, Boolean, Choice, File, List, Named, Object, Text},
 };
 use weft_docker_types::values;
 
-use super::{FLAGS, Unchecked, flags, in_order, sites, value};
+use super::{FLAGS, Unchecked, flags, in_order, sites, value, vm};
 use crate::{
     nat::Nat,
     plan::{NodePlan, Plan, Role, SitePlan},
@@ -24,6 +24,12 @@ pub(super) const NODE: Shape = Object(&[
     ("program", File),
     ("labels", PAIRS),
     ("daemon", FLAGS),
+    ("vm memory cpus kernel", Text),
+    ("arch", Choice("amd64 arm64 x86_64 aarch64")),
+    ("kernel_file", File),
+    ("packages", List(&Text)),
+    ("files", Named(&File)),
+    ("bare", Boolean),
 ]);
 /// The site of nodes that name none.
 const DEFAULT_SITE: &str = "default";
@@ -60,6 +66,7 @@ pub(super) fn read(
             program: node.get("program").map(|path| path.text().into()),
             labels: labels(node)?,
             daemon,
+            vm: vm::read(node)?,
         });
     }
     if let Some((_, node)) =
@@ -100,6 +107,7 @@ fn role(node: &Node) -> Role {
     match node.text_of("role") {
         "manager" => Role::Manager,
         "none" => Role::None,
+        _ if node.flag("bare") => Role::None,
         _ => Role::Worker,
     }
 }

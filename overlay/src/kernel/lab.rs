@@ -22,7 +22,7 @@ use super::route::link;
 use super::socket::Socket;
 use super::state::{Verb, address, route};
 use super::uapi::{NLM_F_CREATE, NLM_F_REPLACE};
-use super::{KernelError, sysctl};
+use super::{KernelError, sysctl, tap};
 use crate::dataplane::NetnsRef;
 use crate::names::Mac;
 
@@ -71,6 +71,11 @@ impl Network {
             other.change(LinkUnspec::new_with_name(far).append_extra_attribute(mode).build())?;
         }
         other.set_up(far)
+    }
+
+    /// Creates a TAP device that a hypervisor can open, also several times in a row.
+    pub fn add_tap(&self, name: &str) -> Result<(), KernelError> {
+        self.enter(|| tap::make_for_hypervisor(name)?.keep())
     }
 
     pub fn set_up(&mut self, name: &str) -> Result<(), KernelError> {

@@ -79,7 +79,12 @@ fn stack(helper: &Helper, stack: &Stack, images: &mut Images) -> Result {
                 let error = stack.place.diagnostic(format!("the image {image} is not a directory"));
                 return Err(error.hint("create the directory before the lab").into());
             }
-        } else if !image.starts_with("oci:") && !images.names.iter().any(|name| name == image) {
+            images.directories.push(dir.to_owned());
+        } else if let Some(layout) = image.strip_prefix("oci:") {
+            let candidates = [layout, layout.split([':', '@']).next().unwrap_or(layout)];
+            let dir = candidates.into_iter().find(|dir| Path::new(dir).is_dir());
+            images.directories.extend(dir.map(str::to_owned));
+        } else if !images.names.iter().any(|name| name == image) {
             match stored(helper, image, &stack.place) {
                 Ok(()) => images.names.push(image.to_owned()),
                 // An archive may have it.

@@ -1,0 +1,61 @@
+#!/bin/sh
+# Makes a node of the system on the disk at its first boot, and starts the system's init.
+set -eu
+export PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/.lab/bin
+name='' address='' gateway='' systemd='' daemon=''
+# shellcheck source=/dev/null
+. /.lab/settings
+
+configure_systemd() {
+  printf '%s\n' '[Match]' Name=eth0 '[Network]' "Address=$address" "Gateway=$gateway" IPv6AcceptRA=no \
+    >/etc/systemd/network/eth0.network
+  cp /.lab/*.service /etc/systemd/system/
+  for unit in /.lab/*.service; do ln -sf "../${unit##*/}" /etc/systemd/system/multi-user.target.wants/; done
+}
+
+configure_busybox() {
+  /bin/busybox --install -s /bin
+  # The kernel runs this path.
+  [ -e /sbin/modprobe ] || ln -s /bin/busybox /sbin/modprobe
+  ln -sf /proc/self/mounts /etc/mtab
+  echo root:x:0:0:root:/root:/bin/sh >/etc/passwd
+  echo root:x:0: >/etc/group
+  : >/etc/resolv.conf
+  {
+    echo '::once:/bin/sh /.lab/agent/start'
+    [ -z "$daemon" ] || printf '%s\n' '::once:/bin/sh /.lab/daemon start' '::shutdown:/bin/sh /.lab/daemon stop'
+  } >/etc/inittab
+}
+
+if [ ! -e /etc/lab-node ]; then
+  if [ -n "$systemd" ]; then configure_systemd; else configure_busybox; fi
+  echo "$name" >/etc/hostname
+  cp /.lab/hosts /etc/hosts
+  # shellcheck source=/dev/null
+  . /.lab/copy
+  # Both the files and the mark must survive a loss of power, in this order.
+  sync
+  : >/etc/lab-node
+  sync
+fi
+[ -z "$systemd" ] || exec /sbin/init
+
+mount -t proc proc /proc
+mount -t sysfs sys /sys
+mount -t cgroup2 cgroup2 /sys/fs/cgroup
+mount -t tmpfs -o mode=755 run /run
+mkdir -p /dev/pts /dev/shm /dev/net
+mount -t devpts devpts /dev/pts
+mount -t tmpfs shm /dev/shm
+# Normally created by udev. Opening it loads the module.
+[ -e /dev/net/tun ] || mknod /dev/net/tun c 10 200
+ln -s /proc/self/fd /dev/fd
+ln -s fd/0 /dev/stdin
+ln -s fd/1 /dev/stdout
+ln -s fd/2 /dev/stderr
+hostname "$name"
+printf '%s\n' 'link set lo up' 'link set eth0 up' "address add $address dev eth0" "route add default via $gateway" |
+  ip -batch -
+# The kernel may report the link state a second later.
+until read -r state </sys/class/net/eth0/operstate && [ "$state" = up ]; do sleep 0.05; done
+exec /bin/busybox init
