@@ -59,7 +59,8 @@ impl Directory {
         Self::open(Self::parent()?.join(name))
     }
 
-    pub(crate) fn open(path: PathBuf) -> Result<Option<Self>> {
+    /// Opens a directory that is empty or has a lab.
+    pub fn open(path: PathBuf) -> Result<Option<Self>> {
         let file = match File::open(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             other => other.about(path.display())?,
@@ -112,7 +113,7 @@ impl Directory {
     }
 
     /// Chooses the lab's cgroups and records them, without creating them.
-    pub(crate) fn mark(&self, name: &str) -> Result<Cgroups> {
+    pub fn mark(&self, name: &str) -> Result<Cgroups> {
         // Labs in different parents may have the same name.
         let own = self.file.metadata().about(self.path.display())?;
         let name = format!("{CGROUP_PREFIX}{name}-{:x}-{:x}", own.dev(), own.ino());

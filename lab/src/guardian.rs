@@ -13,17 +13,23 @@ use crate::{
     process::{self, Helper},
 };
 
-pub(crate) const GUARD: &str = "guard";
+/// The verb of the guardian, which the lab's directory follows.
+pub const GUARD: &str = "guard";
 
 /// The process. It removes the lab at the end of its input, unless it has read something.
 #[derive(Debug)]
 pub struct Guardian(Child);
 
 impl Guardian {
-    pub(crate) fn start(helper: &Helper, dir: &Path) -> Result<Self> {
+    pub fn start(helper: &Helper, directory: &Directory) -> Result<Self> {
         let mut command = helper.command(GUARD);
-        command.arg(dir).current_dir("/").stdin(Stdio::piped());
+        command.arg(directory.path()).current_dir("/").stdin(Stdio::piped());
         process::start("cannot start the lab's guardian", &mut command).map(Self)
+    }
+
+    /// Lets the guardian remove the lab, and waits for that.
+    pub fn end(mut self) -> Result {
+        self.0.wait().map(drop).about("the lab's guardian")
     }
 
     /// Ends the guardian. The lab stays, if it still exists.

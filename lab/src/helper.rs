@@ -8,14 +8,14 @@ use std::{
     process::ExitCode,
 };
 
-pub use crate::process::VERB;
 use crate::{
     error::{Error, Result},
-    guardian::{self, GUARD},
+    guardian,
     namespaces::{self, ENTER, HOLD},
     process::READY,
     vm,
 };
+pub use crate::{guardian::GUARD, process::VERB};
 
 /// Runs a helper with the arguments after [`VERB`]. The exit codes are those of `weft exec`.
 pub fn main(arguments: &[OsString]) -> ExitCode {

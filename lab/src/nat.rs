@@ -82,6 +82,6 @@ impl Nat {
 
 /// Returns the ports that a node has by default, if its daemon listens at `control`.
 pub fn cluster_ports(control: u16) -> Vec<(Protocol, u16)> {
-    let udp = [4789].into_iter().chain(51820..=51851).map(|port| (Protocol::Udp, port));
+    let udp = [4789].into_iter().chain(51819..=51851).map(|port| (Protocol::Udp, port));
     udp.chain([(Protocol::Tcp, control)]).collect()
 }

@@ -59,6 +59,12 @@ impl Site {
             upstream.0.connect(port, router.pid, UPLINK, upstream.1)?;
             upstream = (router, BEHIND_CARRIER);
         }
+        // Packets between two routers take one hop more, as hole punching with a low TTL expects.
+        let mut outermost = self.carrier.unwrap_or(self.lan).network()?;
+        let neighbours = self.switch.gateway.trunc();
+        for half in neighbours.subnets(neighbours.prefix_len() + 1).into_iter().flatten() {
+            outermost.set_route(half.into(), self.switch.gateway.addr().into())?;
+        }
         if !nat.translates() {
             self.announce(gateway.trunc())?;
         }

@@ -34,7 +34,7 @@ impl Lab {
         let helper = Helper::own()?;
         let plan = with_vms(file, &helper)?;
         let directory = claim(name)?;
-        let guardian = Guardian::start(&helper, directory.path())?;
+        let guardian = Guardian::start(&helper, &directory)?;
         let cgroups = directory.mark(name)?;
         let lab = Self { name: name.to_owned(), plan, directory, cgroups, helper };
         match build(&lab, file) {

@@ -1,5 +1,5 @@
 //! Test lab: hosts in network namespaces on one virtual switch, each with its own daemon, and
-//! network faults between them. The scenario tests in `tests/tests/` use it.
+//! network faults between them, made of the parts of `weft lab`. The scenario tests in `tests/tests/` use it.
 //!
 //! Tests use the command line and check what a user can see. The lab does not depend on the
 //! internals of the product.
@@ -10,18 +10,18 @@ pub mod sim;
 
 pub use lab::{
     Lab, TIMEOUT,
-    cgroup::Cgroups,
-    cloud::Site,
     command::{Output, python, weft_binary},
     container::Container,
     docker::Docker,
     host::Host,
     netns::{enter, inside},
     registry::{ARCHITECTURE, MockRegistry, Registry},
+    site::Site,
     snapshot::Snapshot,
     teardown,
     wait::{eventually, stays},
 };
+pub use weft_lab::{Cgroups, Nat};
 
 /// Returns whether tests use more seeds, rounds and time (`make soak`).
 pub fn soak() -> bool {

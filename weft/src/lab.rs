@@ -70,8 +70,10 @@ fn up(args: &LabArgs, saved: Option<PathBuf>) -> Result {
     if let Some(saved) = saved {
         note(&lab, CONTEXTS, &saved)?;
         let host = lab.entry().map_err(failed)?.uri();
-        contexts::set_own(&saved, &lab.name, &description(&lab.name), Some(&host))?;
-        text += &format!(" Context {:?} is saved.", lab.name);
+        match contexts::set_own(&saved, &lab.name, &description(&lab.name), Some(&host)) {
+            Ok(()) => text += &format!(" Context {:?} is saved.", lab.name),
+            Err(error) => warn(&format!("no context is saved: {error}")),
+        }
     }
     guardian.dismiss().map_err(failed)?;
     Ok(writeln!(io::stdout(), "{text}")?)
@@ -96,7 +98,7 @@ fn start_with_stacks(args: &LabArgs, saved: Option<&Path>) -> Result<(Started, V
     if given.is_none() {
         note(&started.lab, ORIGIN, &std::path::absolute(path)?)?;
     }
-    started.warnings.iter().for_each(|warning| eprintln!("warning: {}", one_line(warning)));
+    started.warnings.iter().for_each(|warning| warn(warning));
     Ok((started, file.stacks.into_iter().map(|stack| stack.name).collect()))
 }
 
@@ -116,7 +118,7 @@ fn down(name: &str) -> Result {
     directory.as_ref().map_or(Ok(()), Directory::remove).map_err(failed)?;
     if let Some(Err(error)) = saved.map(|it| contexts::set_own(&it, name, &description(name), None))
     {
-        eprintln!("warning: the lab's context is not removed: {}", one_line(&error.to_string()));
+        warn(&format!("the lab's context is not removed: {error}"));
     }
     let text = if directory.is_some() { "is removed" } else { "is not up" };
     Ok(writeln!(io::stdout(), "Lab {name:?} {text}.")?)
@@ -181,6 +183,11 @@ fn note(lab: &Lab, name: &str, path: &Path) -> Result {
 
 fn noted(directory: &Directory, name: &str) -> Option<PathBuf> {
     fs::read_link(directory.path().join(name)).ok()
+}
+
+fn warn(text: &str) {
+    // A closed standard error cannot be reported.
+    let _ = writeln!(io::stderr(), "warning: {}", one_line(text));
 }
 
 fn failed(weft_lab::Error { what, why, hint }: weft_lab::Error) -> CliError {

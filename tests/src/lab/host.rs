@@ -12,12 +12,13 @@ use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
 };
+use weft_lab::Cgroups;
 
 use super::{
     TIMEOUT,
-    cgroup::Cgroups,
     command::{Output, weft_binary},
     namespaces::Namespaces,
+    switch,
     wait::eventually,
 };
 
@@ -81,15 +82,7 @@ impl Host {
         fs::create_dir(&dir).expect("the lab's directory can be written");
         let cgroups = cgroups.child(&name);
         let namespaces = enter(Namespaces::new(&name, lab, cgroups.clone()));
-        switch.sh(&format!(
-            "ip link add v{number} type veth peer name eth0 netns {}; ip link set v{number} master br0 up",
-            namespaces.pid()
-        ));
-        namespaces.sh(&format!(
-            "ip addr add 10.99.0.{number}/24 dev eth0; ip -6 addr add fd99::{number}/64 dev eth0 nodad; \
-             ip link set eth0 addrgenmode none; ip link set eth0 up; ip route add default via 10.99.0.254; \
-             ip -6 route add default via fd99::fe"
-        ));
+        switch::connect(switch, number, &namespaces).expect("the host can be connected");
         let (daemon, environment) = (RefCell::default(), RefCell::default());
         let program = RefCell::new(weft_binary());
         Self {
@@ -357,10 +350,16 @@ impl Host {
     }
 
     pub fn container_cgroups(&self) -> Vec<String> {
-        let own: Vec<_> = self.cgroups.dirs().to_vec();
-        let below = self.cgroups.below();
-        let more = below.iter().filter(|dir| !own.contains(dir));
-        more.map(|dir| dir.display().to_string()).filter(|dir| dir.contains("weft-")).collect()
+        let is_of_weft = |dir: &PathBuf| {
+            let inside = self.cgroups.dirs().iter().find_map(|own| dir.strip_prefix(own).ok());
+            inside.is_some_and(|inside| inside.to_string_lossy().contains("weft-"))
+        };
+        self.cgroups
+            .below()
+            .into_iter()
+            .filter(is_of_weft)
+            .map(|it| it.display().to_string())
+            .collect()
     }
 
     /// Returns all processes of this host, including the one that holds its namespaces.

@@ -1,21 +1,20 @@
 //! Lab of one test: its directory, switch and hosts.
 
 mod alone;
-pub mod cgroup;
-pub mod cloud;
 pub mod command;
 pub mod container;
 pub mod docker;
 mod faults;
 mod firewall;
-mod guardian;
 pub mod host;
 mod namespaces;
 pub mod netns;
 mod plugin;
 pub mod registry;
 mod rootfs;
+pub mod site;
 pub mod snapshot;
+mod switch;
 pub mod teardown;
 mod upstream;
 pub mod wait;
@@ -26,10 +25,9 @@ use std::{
     time::Duration,
 };
 
-use cgroup::Cgroups;
-use guardian::Guardian;
 use host::Host;
-use namespaces::Namespaces;
+use namespaces::{Namespaces, helper};
+use weft_lab::{Cgroups, Directory, Guardian};
 
 /// Timeout for the cluster to complete an operation on a busy machine. It is no guarantee of the
 /// product: tests that check a time limit state their own.
@@ -49,8 +47,9 @@ pub struct Lab {
     name: String,
     dir: PathBuf,
     cgroups: Cgroups,
-    // Last field, because it cleans up after all others are dropped.
-    guardian: Guardian,
+    directory: Directory,
+    /// Removes the lab, also if the test is killed.
+    guardian: Option<Guardian>,
 }
 
 impl Lab {
@@ -63,13 +62,15 @@ impl Lab {
             .tempdir_in(PARENT_DIR)
             .expect("the lab's directory can be created")
             .keep();
-        let cgroups = Cgroups::new(&dir);
-        let guardian = Guardian::start(&dir, &cgroups);
+        let directory = Directory::open(dir.clone()).ok().flatten().expect("an empty directory");
+        let guardian = Some(Guardian::start(&helper(), &directory).expect("the helper is built"));
+        let own = dir.file_name().expect("the directory has a name").to_string_lossy();
+        let cgroups =
+            directory.mark(&own).and_then(Cgroups::create).expect("the tests run as root");
         let switch = Namespaces::new("switch", &dir, cgroups.child("switch"));
-        switch.sh("ip link add br0 type bridge && ip link set br0 up \
-             && ip addr add 10.99.0.254/24 dev br0 && ip -6 addr add fd99::fe/64 dev br0 nodad");
+        switch::create(&switch).expect("the switch can be created");
         let hosts = (1..=count).map(|n| Host::new(n, &dir, &switch, &cgroups)).collect();
-        Self { hosts, switch, name: name.to_owned(), dir, cgroups, guardian }
+        Self { hosts, switch, name: name.to_owned(), dir, cgroups, directory, guardian }
     }
 
     /// Like [`Self::new`], and starts all daemons.
@@ -265,10 +266,12 @@ impl Drop for Lab {
         if failing || !panics.is_empty() {
             self.print_logs();
         }
-        let left = self.guardian.end();
+        let ended = self.guardian.take().map_or(Ok(()), Guardian::end);
+        // If the guardian has failed, a second attempt tells why.
+        let removed = ended.and_then(|()| self.directory.remove());
         if !failing {
             assert!(panics.is_empty(), "panics of daemons: {panics:#?}");
-            assert!(left.is_empty(), "lab not cleaned up: {left:#?}");
+            assert!(removed.is_ok(), "lab not cleaned up: {removed:?}");
         }
     }
 }

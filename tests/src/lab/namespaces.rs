@@ -1,7 +1,4 @@
-//! Network and mount namespaces, held by a sleeping process.
-//!
-//! `ip netns exec` is not used to enter them, because it mounts a new /sys, which hides the
-//! cgroups.
+//! The namespaces of `weft_lab` for tests: failures panic, and the namespaces end with the value.
 
 use std::{
     io::{BufRead as _, BufReader},
@@ -9,81 +6,68 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
-use super::{cgroup::Cgroups, command::Output};
+use weft_lab::{Cgroups, Helper, Mount, Setup};
 
-/// Hides the plugins of this machine, which a daemon would activate.
-const HIDE_PLUGINS: &str = "for dir in /run /etc /usr/lib; do dir=$dir/docker/plugins; \
-    [ ! -d $dir ] || mount -t tmpfs none $dir || exit; done;";
+use super::command::{Output, built};
 
-/// A network namespace and a mount namespace.
+/// The plugins of this machine, which a daemon would activate.
+const PLUGINS: [&str; 3] =
+    ["/run/docker/plugins", "/etc/docker/plugins", "/usr/lib/docker/plugins"];
+
+pub(super) fn helper() -> Helper {
+    Helper(built("weft-lab-helper"))
+}
+
 pub struct Namespaces {
+    outer: weft_lab::Namespaces,
     holder: Child,
-    cgroups: Cgroups,
-    /// Whether they belong to a user namespace of their own.
-    is_unprivileged: bool,
+    /// The holder of namespaces inside these that belong to a user namespace.
+    unprivileged: Option<Child>,
 }
 
 impl Namespaces {
     /// Creates the namespaces with a separate, empty `/etc/resolv.conf`, which is a file below
     /// `dir`.
     pub fn new(name: &str, dir: &Path, cgroups: Cgroups) -> Self {
-        let resolv = dir.join(format!("{name}.resolv.conf"));
-        std::fs::write(&resolv, "").expect("the lab's directory can be written");
-        // `mount` follows a symbolic link, whose target may not exist on a machine without DHCP.
-        let script = format!(
-            "{} {HIDE_PLUGINS} mount --bind {} /etc/resolv.conf && ip link set lo up && echo ready && exec sleep infinity",
-            cgroups.join_script(),
-            resolv.display(),
-        );
-        let mut holder = Command::new("unshare")
-            .args(["--net", "--mount", "--propagation", "private", "sh", "-c", &script])
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .spawn()
-            .expect("unshare (util-linux) can be started");
-        let mut line = String::new();
-        let out = holder.stdout.take().expect("the output is a pipe");
-        BufReader::new(out).read_line(&mut line).expect("the output can be read");
-        assert_eq!(line.trim(), "ready", "cannot create namespaces: run the tests as root");
-        Self { holder, cgroups, is_unprivileged: false }
+        let from = dir.join(format!("{name}.resolv.conf"));
+        std::fs::write(&from, "").expect("the lab's directory can be written");
+        let mut mounts = Vec::from(PLUGINS.map(|dir| Mount::Empty(dir.into())));
+        mounts.push(Mount::Bind { from, to: "/etc/resolv.conf".into() });
+        let (setup, cgroups) = (Setup { mounts, ..Setup::default() }, cgroups.create());
+        let made = cgroups.and_then(|it| weft_lab::Namespaces::create(&helper(), it, &setup));
+        let (outer, holder) = made.expect("the tests run as root");
+        Self { outer, holder, unprivileged: None }
     }
 
-    /// Creates namespaces inside these, in a user namespace with a map of IDs such as
+    /// Moves to new namespaces inside these, in a user namespace with a map of IDs such as
     /// `0 100000 65536`.
-    pub fn unprivileged(&self, map: &str) -> Self {
+    pub fn unprivileged(mut self, map: &str) -> Self {
         let script = "echo ready; exec sleep infinity";
         let mut holder =
             self.command(&["unshare", "--user", "--net", "--mount", "sh", "-c", script]);
         let mut holder = holder.stdout(Stdio::piped()).spawn().expect("unshare can be started");
         let out = holder.stdout.take().expect("the output is a pipe");
         BufReader::new(out).read_line(&mut String::new()).expect("the output can be read");
-        let inner = Self { holder, cgroups: self.cgroups.clone(), is_unprivileged: true };
+        self.unprivileged = Some(holder);
         for file in ["uid_map", "gid_map"] {
-            std::fs::write(format!("/proc/{}/{file}", inner.pid()), map).expect("a user namespace");
+            std::fs::write(format!("/proc/{}/{file}", self.pid()), map).expect("a user namespace");
         }
-        inner.sh("ip link set lo up");
-        inner
+        self.sh("ip link set lo up");
+        self
     }
 
     /// Returns the ID of the process that holds the namespaces.
     pub fn pid(&self) -> u32 {
-        self.holder.id()
+        self.unprivileged.as_ref().unwrap_or(&self.holder).id()
     }
 
     /// Returns a command that will run in these namespaces and cgroups.
     pub fn command(&self, argv: &[&str]) -> Command {
-        let mut command = Command::new("sh");
-        command
-            .arg("-c")
-            .arg(format!(
-                "{} exec nsenter -t {} -n -m {} -- \"$@\"",
-                self.cgroups.join_script(),
-                self.pid(),
-                if self.is_unprivileged { "-U" } else { "" }
-            ))
-            .arg("sh")
-            .args(argv)
-            .stdin(Stdio::null());
+        let pid = self.pid().to_string();
+        let inner = ["nsenter", "-t", &pid, "-n", "-m", "-U", "--"];
+        let first: &[&str] = if self.unprivileged.is_some() { &inner } else { &[] };
+        let mut command = self.outer.command(Path::new("/"), &[first, argv].concat());
+        command.stdin(Stdio::null());
         command
     }
 
@@ -99,7 +83,9 @@ impl Namespaces {
 
 impl Drop for Namespaces {
     fn drop(&mut self) {
-        let _ = self.holder.kill();
-        let _ = self.holder.wait();
+        for holder in self.unprivileged.iter_mut().chain([&mut self.holder]) {
+            let _ = holder.kill();
+            let _ = holder.wait();
+        }
     }
 }

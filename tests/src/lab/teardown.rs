@@ -1,60 +1,26 @@
-//! Cleanup of a lab. The guardian kills every process in the lab's cgroups, and every process that
-//! has the lab's directory in its command line or mounts. Then it removes the cgroups and the
-//! directory. This also works after a test was killed. Containers outlive their daemon by design,
-//! so waiting for the daemons is not enough.
+//! Processes that belong to a lab although a test has started them outside of its cgroups. They
+//! have the lab's directory in their command line or their mounts.
 
-use std::{
-    fs,
-    path::Path,
-    thread::sleep,
-    time::{Duration, Instant},
-};
+use std::{fs, path::Path};
 
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
 };
+use weft_lab::Cgroups;
 
-use super::cgroup::Cgroups;
+use super::{TIMEOUT, wait::eventually};
 
-const TIMEOUT: Duration = Duration::from_secs(10);
-const STEP: Duration = Duration::from_millis(20);
-
-/// Cleans up the lab in `dir`, and returns what could not be removed.
-pub fn end(dir: &Path, cgroups: &Cgroups) -> Vec<String> {
-    let until = Instant::now() + TIMEOUT;
-    let mut left;
-    loop {
-        left = processes(dir, cgroups);
+/// Kills the processes that mention the lab in `dir`.
+pub fn end_strays(dir: &Path) {
+    eventually("the processes of the lab have ended", TIMEOUT, || {
+        let left = processes(dir, &Cgroups::found(Vec::new()));
         for pid in &left {
+            // The process may have ended by itself.
             let _ = kill(Pid::from_raw(*pid), Signal::SIGKILL);
         }
-        for cgroup in cgroups.below() {
-            // Paused containers die only when they are thawed.
-            let _ = fs::write(cgroup.join("freezer.state"), "THAWED");
-        }
-        if left.is_empty() || Instant::now() > until {
-            break;
-        }
-        sleep(STEP);
-    }
-    let mut named: Vec<String> = left.iter().map(|pid| describe(*pid)).collect();
-    for cgroup in cgroups.below() {
-        // A cgroup stays busy for a moment after its last process has ended.
-        while fs::remove_dir(&cgroup).is_err() && cgroup.exists() {
-            if Instant::now() > until {
-                named.push(format!("cgroup {}", cgroup.display()));
-                break;
-            }
-            sleep(STEP);
-        }
-    }
-    if let Err(error) = fs::remove_dir_all(dir)
-        && dir.exists()
-    {
-        named.push(format!("{}: {error}", dir.display()));
-    }
-    named
+        if left.is_empty() { Ok(()) } else { Err(format!("{left:?}")) }
+    });
 }
 
 /// Returns the processes of the lab in `dir`, except this one.
@@ -82,9 +48,4 @@ pub fn processes(dir: &Path, cgroups: &Cgroups) -> Vec<i32> {
 fn ended(pid: i32) -> bool {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     stat.rsplit(") ").next().is_none_or(|rest| rest.is_empty() || rest.starts_with('Z'))
-}
-
-fn describe(pid: i32) -> String {
-    let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-    format!("process {pid} {}", String::from_utf8_lossy(&line).replace('\0', " "))
 }

@@ -66,6 +66,7 @@ fn dropping_a_lab_ends_all_its_processes() {
     // A process that outlives its parent, in its own session, network and process namespace.
     lab.host(1).sh("setsid unshare -n -p -f sh -c 'sleep 1000 & wait' >/dev/null 2>&1 &");
     let cgroups = cgroups_of(&dir);
+    assert!(!cgroups.dirs().is_empty());
     eventually("the process runs", PATIENCE, || {
         let found = teardown::processes(&dir, &cgroups);
         if found.len() > 3 { Ok(()) } else { Err(format!("{found:?}")) }
@@ -114,7 +115,7 @@ fn cgroups_of(dir: &Path) -> Cgroups {
     fn search(name: &std::ffi::OsStr, at: &Path, found: &mut Vec<PathBuf>) {
         for entry in fs::read_dir(at).into_iter().flatten().flatten() {
             if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
-                if entry.file_name() == name {
+                if entry.file_name().to_string_lossy().contains(&*name.to_string_lossy()) {
                     found.push(entry.path());
                 } else {
                     search(name, &entry.path(), found);

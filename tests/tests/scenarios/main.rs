@@ -37,6 +37,7 @@ mod metrics;
 mod mount_points;
 mod mtu;
 mod names;
+mod nat;
 mod near;
 mod network_drivers;
 mod networks;
