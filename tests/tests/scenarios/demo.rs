@@ -13,7 +13,8 @@ fn demo(name: &str, command: &str) -> Output {
     Command::new("bash")
         .arg(script)
         .arg(command)
-        .env("WEFT_DEMO", name)
+        .env("WEFT_DEMO", format!("weft-demo-{name}"))
+        .env("WEFT_LAB_DIR", "/tmp")
         .env("WEFT", weft_tests::weft_binary())
         .output()
         .expect("bash runs")
@@ -23,10 +24,10 @@ fn demo(name: &str, command: &str) -> Output {
 fn leftovers(name: &str) -> String {
     // The brackets prevent the search from finding itself.
     let script = format!(
-        "ls -d /run/weft-dem[o]-{name} 2>/dev/null; \
+        "ls -d /tmp/weft-dem[o]-{name} 2>/dev/null; \
          grep -lsa '[w]eft-demo-{name}' /proc/[0-9]*/cmdline; \
          grep -s '[w]eft-demo-{name}' /proc/self/mountinfo; \
-         find /sys/fs/cgroup -name 'weft-dem[o]-{name}'; true"
+         find /sys/fs/cgroup -name '*weft-dem[o]-{name}*'; true"
     );
     let said = Command::new("sh").args(["-c", &script]).output().expect("sh runs");
     String::from_utf8_lossy(&said.stdout).into_owned()
