@@ -69,7 +69,7 @@ fn wait_until_ready(lab: &Lab, founder: &Node<'_>) -> Result {
 /// Must follow the joins: a cluster that uses faults accepts no node of an older release.
 fn allow_faults(lab: &Lab, founder: &Node<'_>) -> Result<Vec<String>> {
     match founder.weft(&["cluster", "update", "--allow-faults"]) {
-        Err(error) if lab.plan.members().count() > 0 => {
+        Err(error) if lab.plan.members().any(|node| node.program.is_some()) => {
             Ok(vec![format!("faults stay off: {}", error.why)])
         }
         other => other.map(|_| Vec::new()),

@@ -12,7 +12,6 @@ use weft_compose::{
     Diagnostic, Node, Options, Result,
     Shape::{self, List, Named, Object, Refused, Text},
 };
-use weft_docker_types::values;
 
 use crate::plan::{MAX, Plan};
 
@@ -90,7 +89,8 @@ pub fn read(options: &Options<'_>, warnings: &mut Vec<Diagnostic>) -> Result<Lab
     let file = options.current_dir.join(options.files.first().map_or(Path::new(""), |it| it));
     let images = images(&root, file.parent().unwrap_or(&file), &mut unchecked)?;
     let stacks = in_order(&root, "stacks")?.into_iter().map(stack).collect::<Result<_>>()?;
-    Ok(LabFile { name: root.parse_key("name", lab_name)?, plan, images, stacks, unchecked })
+    let name = value(&root, "name", lab_name, "write a name such as upgrade-test")?;
+    Ok(LabFile { name, plan, images, stacks, unchecked })
 }
 
 /// Checks the name of a lab, which is also that of its directory and its context.
@@ -114,7 +114,8 @@ fn in_order<'a>(root: &'a Node, key: &str) -> Result<Vec<(&'a str, &'a Node)>> {
     let mut entries = Vec::from_iter(root.entries_of(key));
     entries.sort_by_key(|(_, node)| node.line());
     if let Some((_, node)) = entries.get(MAX) {
-        return Err(node.diagnostic(format!("a lab has at most {MAX} {key}")));
+        let error = node.diagnostic(format!("a lab has at most {MAX} {key}"));
+        return Err(error.hint("split it into several labs"));
     }
     if let Some((_, node)) = entries.iter().find(|(name, _)| !is_name(name, "_-")) {
         let hint = format!("use up to {NAME_MAX} letters, digits, dashes and underscores");
@@ -166,7 +167,7 @@ fn images(root: &Node, directory: &Path, unchecked: &mut Vec<Unchecked>) -> Resu
             let hint = "name it only where it is used; a VM gets it from a stack, or with `files`";
             return Err(item.diagnostic("a directory need not be loaded").hint(hint));
         } else {
-            images.names.push(item.parse(values::image)?);
+            images.names.push(text.to_owned());
             unchecked.push(Unchecked::Image(item.clone()));
         }
     }

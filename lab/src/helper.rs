@@ -11,6 +11,7 @@ use std::{
 use crate::{
     error::{Error, Result},
     guardian,
+    line::{self, LINE},
     namespaces::{self, ENTER, HOLD},
     process::READY,
     vm,
@@ -32,9 +33,11 @@ fn run(arguments: &[OsString]) -> Result<ExitCode> {
     match (verb.to_str(), rest) {
         (Some(HOLD), []) => {
             report(namespaces::hold(&text))?;
-            loop {
-                std::thread::park();
-            }
+            stay()
+        }
+        (Some(LINE), []) => {
+            let _directions = report(line::open(&text))?;
+            stay()
         }
         (Some(ENTER), [program, rest @ ..]) => {
             let error = namespaces::enter(&text, program, rest)?;
@@ -52,6 +55,12 @@ fn run(arguments: &[OsString]) -> Result<ExitCode> {
         (Some(vm::EXEC), command) => vm::exec(first.as_ref(), command),
         (Some(vm::AGENT), []) => vm::agent(first.as_ref()).map(|()| ExitCode::SUCCESS),
         _ => Err(invalid()),
+    }
+}
+
+fn stay() -> ! {
+    loop {
+        std::thread::park();
     }
 }
 

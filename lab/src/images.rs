@@ -16,7 +16,7 @@ use crate::{
 impl Helper {
     /// Checks that the store of the machine's own daemon has an image.
     pub fn find_image(&self, name: &str) -> Result {
-        process::output("image", Command::new(self.path()).args(["image", "inspect", name]))
+        process::output("image", Command::new(self.path()).args(["image", "inspect", "--", name]))
             .map(drop)
     }
 }

@@ -20,6 +20,7 @@ mod guardian;
 pub mod helper;
 mod images;
 mod lab;
+mod line;
 mod mounts;
 mod namespaces;
 mod nat;

@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use nix::mount::{MsFlags, mount};
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use serde::{Deserialize, Serialize};
 
 use crate::error::{About as _, Result};
@@ -22,8 +22,8 @@ pub enum Mount {
     Empty(PathBuf),
     /// Shows a file or directory of the machine at another place, or again at its own.
     Bind { from: PathBuf, to: PathBuf },
-    /// Mounts a /sys that lists the links of the new network namespace. It has no cgroups.
-    Sysfs,
+    /// Makes /sys list the links of the new network namespace.
+    Links,
 }
 
 /// Applies the changes to this process's own, new mount namespace.
@@ -36,7 +36,7 @@ pub(crate) fn apply(mounts: &[Mount]) -> Result {
             let source = File::open(from).about(from.display())?;
             Ok(Some((source, fs::canonicalize(to).unwrap_or_else(|_| to.clone()))))
         }
-        Mount::Empty(_) | Mount::Sysfs => Ok(None),
+        Mount::Empty(_) | Mount::Links => Ok(None),
     };
     let binds = mounts.iter().map(prepare).collect::<Result<Vec<_>>>()?;
     let mut emptied = Vec::new();
@@ -47,9 +47,9 @@ pub(crate) fn apply(mounts: &[Mount]) -> Result {
                     .about(dir.display())?;
                 emptied.push(dir);
             }
-            (Mount::Sysfs, _) => {
+            (Mount::Links, _) => {
                 // A container may forbid this, and the daemon does not need it.
-                let _ = mount(Some("sysfs"), "/sys", Some("sysfs"), MsFlags::empty(), NONE);
+                let _ = show_own_links();
             }
             (Mount::Bind { .. }, Some((source, to)))
                 if to.exists() || emptied.iter().any(|dir| to.starts_with(dir)) =>
@@ -60,6 +60,16 @@ pub(crate) fn apply(mounts: &[Mount]) -> Result {
         }
     }
     Ok(())
+}
+
+/// Takes two directories from a new sysfs. A whole new /sys would hide the cgroups.
+fn show_own_links() -> io::Result<()> {
+    let (sys, fresh) = (Path::new("/sys"), Path::new("/sys/bus"));
+    mount(Some("sysfs"), fresh, Some("sysfs"), MsFlags::empty(), NONE)?;
+    let take = |dir| bind(&File::open(fresh.join(dir))?, &sys.join(dir));
+    let taken = ["class/net", "devices/virtual/net"].into_iter().try_for_each(take);
+    umount2(fresh, MntFlags::MNT_DETACH)?;
+    taken
 }
 
 fn bind(source: &File, to: &Path) -> io::Result<()> {

@@ -53,9 +53,9 @@ struct Entry {
 /// Namespaces that exist until their holder is killed.
 #[derive(Clone, Debug)]
 pub struct Namespaces {
-    helper: Helper,
+    pub(crate) helper: Helper,
     pid: u32,
-    cgroups: Cgroups,
+    pub(crate) cgroups: Cgroups,
 }
 
 impl Namespaces {

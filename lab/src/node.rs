@@ -252,8 +252,7 @@ impl Node<'_> {
             ("resolv.conf", String::new()),
         ];
         let bind = |from: &Path, to: &Path| Mount::Bind { from: from.into(), to: to.into() };
-        let cgroups = Path::new("/sys/fs/cgroup");
-        let mut mounts = vec![Mount::Sysfs, bind(cgroups, cgroups)];
+        let mut mounts = vec![Mount::Links];
         mounts.extend(HIDDEN.map(|dir| Mount::Empty(dir.into())));
         mounts.push(bind(self.lab.dir(), self.lab.dir()));
         mounts.push(bind(&self.run_dir(), Path::new(RUN_DIR)));

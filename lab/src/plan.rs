@@ -1,10 +1,11 @@
 //! A lab with all choices made. It is saved in the lab's directory, so that later commands do not
 //! depend on the file.
 
-use std::{net::Ipv4Addr, ops::RangeInclusive, path::PathBuf, time::Duration};
+use std::{net::Ipv4Addr, ops::RangeInclusive, path::PathBuf};
 
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
+use weft_overlay::kernel::fault::Effect;
 
 use crate::{nat::Nat, site::Layout, vm::Vm};
 
@@ -28,20 +29,10 @@ pub struct SitePlan {
     pub number: u8,
     pub nat: Nat,
     pub subnet: Ipv4Net,
-    pub link: Link,
+    /// The effect of the link to the other sites on each direction.
+    pub link: Effect,
     /// Ports that the router forwards besides those of the cluster, for TCP and UDP.
     pub forward: Vec<RangeInclusive<u16>>,
-}
-
-/// The quality of a site's link to the others, in each direction.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Link {
-    pub delay: Duration,
-    pub jitter: Duration,
-    /// Lost packets in a million.
-    pub loss: u32,
-    /// Bits per second; 0 for no limit.
-    pub rate: u64,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

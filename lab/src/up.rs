@@ -12,6 +12,7 @@ use crate::{
     guardian::Guardian,
     images,
     lab::Lab,
+    line,
     nat::{Nat, cluster_ports},
     plan::{Plan, SitePlan},
     process::{self, Helper},
@@ -98,6 +99,9 @@ fn build(lab: &Lab, file: &LabFile) -> Result<Vec<String>> {
 fn create_site(lab: &Lab, switch: Segment, plan: &SitePlan) -> Result {
     let site =
         Site::at(switch, plan.layout(), |name| Ok(lab.create_router(name)?.pid()))?.create()?;
+    if !plan.link.is_none() {
+        line::start(&lab.router(&site.layout.port)?, &plan.link)?;
+    }
     let mut nodes = lab.plan.nodes.iter().filter(|node| lab.plan.site_of(node).name == plan.name);
     if plan.nat == Nat::OneToOne {
         nodes.try_for_each(|node| site.map(node.address, lab.plan.public_address(node)))?;

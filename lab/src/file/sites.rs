@@ -1,6 +1,6 @@
 //! The key `sites`.
 
-use std::{net::Ipv4Addr, ops::RangeInclusive, time::Duration};
+use std::{net::Ipv4Addr, ops::RangeInclusive};
 
 use ipnet::Ipv4Net;
 use weft_compose::{
@@ -8,11 +8,12 @@ use weft_compose::{
     Shape::{self, List, Object, Text},
 };
 use weft_docker_types::values;
+use weft_overlay::kernel::fault::Effect;
 
 use super::{OUTSIDE, in_order, value};
 use crate::{
     nat::Nat,
-    plan::{Link, SWITCH, SitePlan},
+    plan::{SWITCH, SitePlan},
     site::CARRIER,
 };
 
@@ -33,7 +34,14 @@ pub(super) fn read(root: &Node) -> Result<Vec<SitePlan>> {
 pub(super) fn plain(name: &str, number: u8, nat: Nat) -> SitePlan {
     let [a, b] = if nat.translates() { [192, 168] } else { [198, 19] };
     let subnet = Ipv4Net::new_assert(Ipv4Addr::new(a, b, number, 0), 24);
-    SitePlan { name: name.to_owned(), number, nat, subnet, link: Link::default(), forward: vec![] }
+    SitePlan {
+        name: name.to_owned(),
+        number,
+        nat,
+        subnet,
+        link: Effect::default(),
+        forward: vec![],
+    }
 }
 
 fn site(name: &str, number: u8, node: &Node) -> Result<SitePlan> {
@@ -54,13 +62,19 @@ fn site(name: &str, number: u8, node: &Node) -> Result<SitePlan> {
     Ok(site)
 }
 
-fn link(node: &Node) -> Result<Link> {
+fn link(node: &Node) -> Result<Effect> {
     let time = |key| value(node, key, values::duration, "write it as 20ms");
-    let _ = Duration::ZERO;
-    Ok(Link {
+    let link = Effect {
+        cut: None,
         delay: time("delay")?.unwrap_or_default(),
         jitter: time("jitter")?.unwrap_or_default(),
-        ..Link::default()
+        loss: value(node, "loss", str::parse, "write it as 1%")?.unwrap_or_default(),
+        rate: value(node, "rate", str::parse, "write it as 50mbit")?,
+    };
+    link.check().map(|()| link).map_err(|invalid| {
+        let key = if link.jitter > link.delay { "jitter" } else { "delay" };
+        let error = node.get(key).unwrap_or(node).diagnostic(invalid.reason);
+        error.hint(invalid.hint.unwrap_or_else(|| "write it as 20ms".to_owned()))
     })
 }
 

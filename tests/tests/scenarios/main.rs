@@ -27,6 +27,7 @@ mod host_traffic;
 mod images;
 mod interop;
 mod lab;
+mod lab_command;
 mod large_specs;
 mod latency;
 mod leave;
