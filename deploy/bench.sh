@@ -2,7 +2,7 @@
 # Runs the benchmarks and writes the results to docs/reference/benchmarks.md.
 #
 #   FIGURES="flow names"   only these, of: flow create names memory outage run bridge publish connections crowd
-#                          encrypted engine writes workers images balancing propagation
+#                          encrypted engine writes workers images balancing propagation faults labs
 #   PEER=0                 without Docker and the other programs for comparison; does not change the page
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -11,11 +11,14 @@ read -ra figures <<<"${FIGURES:-}"
 # Returns whether FIGURES selects a benchmark.
 wanted() { [ ${#figures[@]} -eq 0 ] || [[ " ${figures[*]} " == *" $1 "* ]]; }
 
+if wanted labs; then deploy/setup.sh lab; fi
 needs=(iperf3:iperf3 dnsperf:dnsperf)
 if wanted encrypted || wanted engine; then needs+=(ethtool:ethtool ping:iputils-ping); fi
 if [ "${PEER:-1}" != 0 ]; then
   needs+=(/usr/sbin/dockerd:docker.io /usr/bin/docker:docker.io iptables:iptables)
   if wanted writes; then needs+=(etcd:etcd-server); fi
+  if wanted faults; then needs+=(wirefilter:vde-wirefilter vde_switch:vde-switch); fi
+  if wanted labs; then needs+=(mn:mininet brctl:bridge-utils); fi
   if wanted encrypted; then
     needs+=(wg:wireguard-tools nebula:nebula nebula-cert:nebula)
   fi

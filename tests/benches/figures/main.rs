@@ -13,10 +13,12 @@ mod create;
 mod crowd;
 mod encrypted;
 mod engine;
+mod faults;
 mod figure;
 mod flow;
 mod image;
 mod images;
+mod labs;
 mod local;
 mod managers;
 mod manual_overlay;
@@ -35,7 +37,7 @@ mod swarm;
 use std::process::ExitCode;
 
 /// All figures by name.
-const FIGURES: [(&str, fn(&figure::Bench)); 17] = [
+const FIGURES: [(&str, fn(&figure::Bench)); 19] = [
     ("flow", flow::run),
     ("balancing", services::balancing),
     ("propagation", services::propagation),
@@ -53,6 +55,8 @@ const FIGURES: [(&str, fn(&figure::Bench)); 17] = [
     ("crowd", crowd::run),
     ("encrypted", encrypted::run),
     ("engine", engine::run),
+    ("faults", faults::run),
+    ("labs", labs::run),
 ];
 
 fn main() -> ExitCode {
