@@ -22,7 +22,7 @@ needs=(gcc:gcc make:make)
 [ "$what" != lab ] || needs+=(
   qemu-system-x86_64:qemu-system-x86 dpkg-deb:dpkg ovs-vsctl:openvswitch-switch mmdebstrap:mmdebstrap
   curl:curl mke2fs:e2fsprogs docker-compose:docker-compose
-  dbus-daemon:dbus dhcpcd:dhcpcd-base ctr:containerd dockerd:docker.io
+  git:git dbus-daemon:dbus dhcpcd:dhcpcd-base ctr:containerd dockerd:docker.io
 )
 # Ubuntu has Chromium only as a snap, which cannot run in the lab.
 if [ "$what" = lab ] && grep -qx ID=debian /etc/os-release; then needs+=(chromium:chromium); fi
@@ -98,6 +98,7 @@ fi
 # Without PyPI or br_netfilter, the tests that need them fail and the others still run.
 python=$clients/python
 packages=('grpcio==1.80.*' 'grpcio-reflection==1.80.*' 'grpcio-status==1.80.*' 'prometheus-client==0.23.*')
+packages+=('grpcio-tools==1.80.*' 'mypy-protobuf==5.*' hatchling==1.33.0 pytest==9.2.0)
 if [ "$what" = lab ] && [ "$(cat $python/installed 2>/dev/null)" != "${packages[*]}" ]; then
   "${root[@]}" python3 -m venv --clear $python
   if "${root[@]}" $python/bin/pip install -q --disable-pip-version-check "${packages[@]}"; then

@@ -48,7 +48,7 @@ fn lab(dir: &Path, nodes: usize, keys: &str) -> f64 {
     let text = format!("nodes:\n{}", String::from_iter((1..=nodes).map(node)));
     fs::write(dir.join("lab.yml"), text).expect("the directory can be written");
     let mut command = Command::new(image::release());
-    command.args(["lab", "run", "--name", "bench", "--no-context", "--", "echo", "ready"]);
+    command.args(["lab", "run", "--name", "bench", "--", "echo", "ready"]);
     until_ready(command.current_dir(dir).env("WEFT_LAB_DIR", dir.join("labs")))
 }
 

@@ -51,6 +51,7 @@ mod plugins;
 mod policies;
 mod public_addresses;
 mod publish;
+mod python;
 mod recovery;
 mod removal;
 mod replacing;

@@ -1,0 +1,119 @@
+"""gRPC channels to one or more daemons, and the choice among them."""
+
+import json
+from collections.abc import Sequence
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any
+from urllib.parse import quote
+
+import grpc
+
+from .endpoint import Endpoint, File
+from .errors import SettingsError
+from .ssh import Tunnel
+
+CLUSTER_PORT = 2377
+OPTIONS = (
+    ("grpc.max_receive_message_length", 256 << 20),
+    # Without pings, a watch would wait forever on a connection whose peer has vanished.
+    ("grpc.keepalive_time_ms", 10_000),
+    ("grpc.keepalive_timeout_ms", 5_000),
+    ("grpc.http2.ping_timeout_ms", 5_000),
+    ("grpc.http2.max_pings_without_data", 0),
+    # By default, gRPC waits up to two minutes before it dials a restarted daemon.
+    ("grpc.initial_reconnect_backoff_ms", 100),
+    ("grpc.max_reconnect_backoff_ms", 1_000),
+    # The command line ignores proxy variables too.
+    ("grpc.enable_http_proxy", 0),
+)
+
+#: Calls that have the same effect on every manager. All others concern the node that receives them.
+CLUSTER_WIDE = tuple(
+    f"/weft.v1.{name}"
+    for name in (
+        "BindingService/",
+        "ClusterService/Inspect",
+        "ClusterService/Update",
+        "FaultService/",
+        "NetworkService/",
+        "NodeService/",
+        "PolicyService/",
+        "SecretService/",
+        "ServiceService/",
+        "StackService/",
+        "TaskContainerService/",
+        "TaskService/",
+        "WatchService/",
+    )
+)
+
+
+class Channels:
+    """Acts as one channel. Calls about the cluster go to the current host, and calls about a node to the first."""
+
+    def __init__(self, endpoints: Sequence[Endpoint]) -> None:
+        with ExitStack() as opened:
+            self._channels = [_open(endpoint, opened) for endpoint in endpoints]
+            self._opened = opened.pop_all()
+        self.current = 0
+        self.is_closed = False
+
+    def __len__(self) -> int:
+        return len(self._channels)
+
+    def skip(self, failed: int) -> None:
+        """Makes the host after `failed` the current one, unless another thread has already moved on."""
+        if self.current == failed:
+            self.current = (failed + 1) % len(self)
+
+    def close(self) -> None:
+        self.is_closed = True
+        self._opened.close()
+
+    def unary_unary(self, method: str, *args: Any, **kwargs: Any) -> Any:
+        return self._for(method).unary_unary(method, *args, **kwargs)
+
+    def unary_stream(self, method: str, *args: Any, **kwargs: Any) -> Any:
+        return self._for(method).unary_stream(method, *args, **kwargs)
+
+    def stream_unary(self, method: str, *args: Any, **kwargs: Any) -> Any:
+        return self._for(method).stream_unary(method, *args, **kwargs)
+
+    def stream_stream(self, method: str, *args: Any, **kwargs: Any) -> Any:
+        return self._for(method).stream_stream(method, *args, **kwargs)
+
+    def _for(self, method: str) -> grpc.Channel:
+        return self._channels[self.current if method.startswith(CLUSTER_WIDE) else 0]
+
+
+def _open(endpoint: Endpoint, opened: ExitStack) -> grpc.Channel:
+    scheme, _, address = endpoint.host.partition("://")
+    if scheme == "tcp" and address:
+        files = (_read("ca", endpoint.ca), _read("key", endpoint.key), _read("cert", endpoint.cert))
+        has_port = ":" in address.rpartition("]")[2]
+        target = f"dns:///{address}" if has_port else f"dns:///{address}:{CLUSTER_PORT}"
+        options = (*OPTIONS, ("grpc.ssl_target_name_override", "weft-manager"))
+        return opened.enter_context(grpc.secure_channel(target, grpc.ssl_channel_credentials(*files), options))
+    if scheme == "ssh":
+        tunnel = Tunnel(address)
+        opened.callback(tunnel.close)
+        address = tunnel.path
+    elif scheme != "unix" or not address:
+        raise SettingsError(f"host {endpoint.host!r}: expected unix:///PATH, tcp://HOST:PORT or ssh://USER@HOST")
+    options = (*OPTIONS, ("grpc.default_authority", "localhost"))
+    return opened.enter_context(grpc.insecure_channel(f"unix:{quote(address)}", options))
+
+
+def _read(name: str, path: File | None) -> bytes:
+    hint = "create the files on a manager: weft cluster client-cert NAME"
+    if path is None:
+        raise SettingsError(f"{name} is required with tcp://", hint)
+    try:
+        data = Path(path).read_bytes()
+        text = data.decode(json.detect_encoding(data))
+    except (OSError, UnicodeError) as error:
+        raise SettingsError(f"{name} {path}: {error}", hint) from error
+    if "-----BEGIN" not in text:
+        raise SettingsError(f"{name} {path}: is not a PEM file", hint)
+    return "".join(f"{line}\n" for line in text.splitlines()).encode()

@@ -1,0 +1,184 @@
+"""The client: generated stubs on a channel that repeats calls and raises exceptions by reason."""
+
+import subprocess
+import threading
+import uuid
+from collections.abc import Generator, Iterator, Sequence
+from contextlib import AbstractContextManager
+from dataclasses import replace
+from datetime import timedelta
+from typing import cast, final
+
+import grpc
+
+from . import errors, faults, watch
+from .calls import Calls
+from .channels import Channels
+from .endpoint import Endpoint, File, find
+from .v1 import (
+    api_pb2,
+    api_pb2_grpc,
+    binding_pb2_grpc,
+    container_pb2_grpc,
+    fault_pb2,
+    fault_pb2_grpc,
+    image_pb2_grpc,
+    plugin_pb2_grpc,
+    policy_pb2_grpc,
+    secret_pb2_grpc,
+    service_image_pb2_grpc,
+    stack_pb2_grpc,
+    trace_pb2_grpc,
+)
+
+#: Bytes of input in one message.
+CHUNK = 64 << 10
+
+
+def connect(
+    *hosts: str,
+    context: str | None = None,
+    ca: File | None = None,
+    cert: File | None = None,
+    key: File | None = None,
+    retry_for: float = 10.0,
+) -> "Client":
+    """Returns a client, which dials on first use.
+
+    Each of `hosts` is `unix:///PATH`, `tcp://HOST:PORT` or `ssh://USER@HOST`; calls about the cluster move on to the
+    next when one fails. Without hosts, the daemon is that of `context`, or else the one that the command line would
+    use. `tcp://` needs the files `ca`, `cert` and `key`. A call is repeated for `retry_for` seconds while no daemon
+    carries it out.
+    """
+    if hosts and context:
+        raise errors.SettingsError("hosts and a context exclude each other")
+    endpoints = [Endpoint(host) for host in hosts] or [find(context)]
+    endpoints = [replace(it, ca=ca or it.ca, cert=cert or it.cert, key=key or it.key) for it in endpoints]
+    return Client(Channels(endpoints), retry_for)
+
+
+@final
+class Client:
+    """Stubs of the API's services. Threads may share a client."""
+
+    def __init__(self, channels: Channels, retry_for: float, node: str | None = None) -> None:
+        self._channels, self._retry_for = channels, retry_for
+        channel = grpc.intercept_channel(cast(grpc.Channel, channels), Calls(channels, retry_for, node))
+        #: For stubs that have no attribute here.
+        self.channel = channel
+        self.cluster = api_pb2_grpc.ClusterServiceStub(channel)
+        self.nodes = api_pb2_grpc.NodeServiceStub(channel)
+        self.networks = api_pb2_grpc.NetworkServiceStub(channel)
+        self.services = api_pb2_grpc.ServiceServiceStub(channel)
+        self.service_images = service_image_pb2_grpc.ServiceImageServiceStub(channel)
+        self.tasks = api_pb2_grpc.TaskServiceStub(channel)
+        self.task_containers = api_pb2_grpc.TaskContainerServiceStub(channel)
+        self.stacks = stack_pb2_grpc.StackServiceStub(channel)
+        self.secrets = secret_pb2_grpc.SecretServiceStub(channel)
+        self.policies = policy_pb2_grpc.PolicyServiceStub(channel)
+        self.bindings = binding_pb2_grpc.BindingServiceStub(channel)
+        self.faults = fault_pb2_grpc.FaultServiceStub(channel)
+        self.containers = api_pb2_grpc.ContainerServiceStub(channel)
+        self.runtime = container_pb2_grpc.RuntimeServiceStub(channel)
+        self.layers = image_pb2_grpc.ContainerLayerServiceStub(channel)
+        self.local_networks = api_pb2_grpc.LocalNetworkServiceStub(channel)
+        self.attachments = api_pb2_grpc.AttachmentServiceStub(channel)
+        self.images = image_pb2_grpc.ImageServiceStub(channel)
+        self.volumes = image_pb2_grpc.VolumeServiceStub(channel)
+        self.plugins = plugin_pb2_grpc.PluginServiceStub(channel)
+        self.events = container_pb2_grpc.EventServiceStub(channel)
+        self.traces = trace_pb2_grpc.TraceServiceStub(channel)
+
+    def __enter__(self) -> "Client":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Closes the connections, also for the clients of `on_node`, and ends their streams."""
+        self._channels.close()
+
+    def on_node(self, node: str) -> "Client":
+        """Returns a client for the containers, images and volumes of another node, like `weft --node`."""
+        return Client(self._channels, self._retry_for, node)
+
+    def watch(
+        self, *objects: str, service: str = "", from_revision: int = 0, timeout: float | None = None
+    ) -> Generator[api_pb2.WatchResponse, None, None]:
+        """Yields all objects, one BOOKMARK, and then each change once; with `from_revision`, only later changes.
+
+        `objects` selects kinds, such as "task", and `service` one service and its tasks. The watch outlasts lost
+        connections and managers. It raises `RevisionNotKept` if it has missed changes, and `DeadlineExceeded` after
+        `timeout` seconds.
+        """
+        # Bookmarks keep the revision of a quiet watch within the history that managers keep.
+        request = api_pb2.WatchRequest(
+            from_revision=from_revision,
+            objects=objects,
+            service=service,
+            skip_other_services=bool(service),
+            bookmarks=True,
+        )
+        stub = api_pb2_grpc.WatchServiceStub(self.channel)
+        return watch.resumed(stub, self._channels, request, self._retry_for, timeout)
+
+    def exec(
+        self, task: str, *args: str, input: str = "", check: bool = True, timeout: float | None = None
+    ) -> subprocess.CompletedProcess[str]:
+        """Runs a command in a task, such as "web.1". With `check`, an exit code other than 0 raises `CommandFailed`."""
+        start = api_pb2.ExecRequest.Start(container=task, args=args, stdin=bool(input), request_id=uuid.uuid4().hex)
+        data, ended = input.encode(), threading.Event()
+
+        def requests() -> Iterator[api_pb2.ExecRequest]:
+            yield api_pb2.ExecRequest(start=start)
+            for at in range(0, len(data), CHUNK):
+                yield api_pb2.ExecRequest(stdin=data[at : at + CHUNK])
+            yield api_pb2.ExecRequest(stdin_closed=True)
+            ended.wait()
+
+        try:
+            answers = list(self.task_containers.Exec(requests(), timeout=timeout))
+        finally:
+            ended.set()
+        if not answers or not answers[-1].HasField("exit_code"):
+            raise errors.Unavailable(f"{task}: the command's output has ended without an exit code")
+        stdout = b"".join(answer.stdout for answer in answers).decode(errors="replace")
+        stderr = b"".join(answer.stderr for answer in answers).decode(errors="replace")
+        done = subprocess.CompletedProcess(args, answers[-1].exit_code, stdout, stderr)
+        return errors.checked(done) if check else done
+
+    def fault(
+        self,
+        source: str,
+        target: str,
+        *,
+        partition: bool = False,
+        reject: bool = False,
+        delay: float | timedelta = 0,
+        jitter: float | timedelta = 0,
+        loss: float = 0,
+        rate: int = 0,
+        both: bool | None = None,
+        ports: Sequence[int | str] = (),
+        force: bool = False,
+    ) -> AbstractContextManager[fault_pb2.Fault]:
+        """Returns a fault that is in force inside a `with` block.
+
+        `source` and `target` are those of `weft fault add`: "web", "web.1" or "node=n2,n3". Times are in seconds,
+        `loss` in percent and `rate` in bits per second. By default, only a partition goes `both` ways.
+        """
+        is_both = partition or reject if both is None else both
+        spec = fault_pb2.FaultSpec(
+            sources=[source],
+            targets=[target],
+            direction=fault_pb2.FAULT_DIRECTION_BOTH if is_both else fault_pb2.FAULT_DIRECTION_ONE_WAY,
+            ports=[ports] if isinstance(ports, str) else [str(port) for port in ports],
+            partition=partition or reject,
+            reject=reject,
+            delay=faults.duration(delay) if delay else None,
+            jitter=faults.duration(jitter) if jitter else None,
+            loss_percent=loss,
+            rate_bits_per_second=rate,
+        )
+        return faults.held(self.faults, spec, force)

@@ -1,0 +1,114 @@
+"""Labs: clusters on this machine, made by `weft lab`."""
+
+import json
+import os
+import subprocess
+import sys
+import tempfile
+import uuid
+from typing import Any, final
+
+from .client import Client, connect
+from .endpoint import File
+from .errors import LabError, checked
+
+READY = "weft.Lab is ready"
+#: Runs as the command of `weft lab run`. Its input ends with this process, even a killed one, and the lab with it.
+KEEPER = f"import sys; print({READY!r}, flush=True); sys.stdin.read()"
+
+
+@final
+class Lab:
+    """The lab of a file, which is up inside a `with` block. It needs root.
+
+    `program` is the path of weft; the default is WEFT_PROGRAM, or else `weft` in PATH.
+    """
+
+    #: Client of the lab's managers.
+    client: Client
+
+    def __init__(self, file: File = "lab.yml", *, name: str | None = None, program: File | None = None) -> None:
+        self.file = os.path.abspath(file)
+        self.name = name or f"py-{uuid.uuid4().hex[:8]}"
+        self._program = os.fspath(program or os.environ.get("WEFT_PROGRAM") or "weft")
+
+    def __enter__(self) -> "Lab":
+        command = self._command("run", "-f", self.file, "--", sys.executable, "-I", "-c", KEEPER)
+        self._log = tempfile.TemporaryFile("w+", errors="replace")
+        try:
+            # In a session of its own, the lab outlives Ctrl-C until the blocks inside this one have ended.
+            self._run = subprocess.Popen(
+                command,
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=self._log,
+                text=True,
+                start_new_session=True,
+            )
+        except OSError as error:
+            self._log.close()
+            raise LabError(
+                f"cannot run {self._program}: {error.strerror}", "install Weft, or set WEFT_PROGRAM"
+            ) from error
+        try:
+            if f"{READY}\n" not in (self._run.stdout or ()):
+                raise LabError("weft lab run has ended early")
+            self.client = connect(*(node["Host"] for node in self.nodes() if node["Role"].lower() == "manager"))
+        except BaseException:
+            self._end()
+            raise
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.client.close()
+        self._end()
+
+    def nodes(self) -> list[dict[str, Any]]:
+        """Returns the nodes as `weft lab ls` shows them."""
+        return [json.loads(line) for line in self._call("ls", "--format", "json").splitlines()]
+
+    def connect(self, node: str) -> Client:
+        """Returns a client of one node's daemon."""
+        hosts = {found["Name"]: found["Host"] for found in self.nodes()}
+        if node not in hosts:
+            raise LabError(f"lab {self.name} has no node {node}", f"its nodes are {', '.join(hosts)}")
+        return connect(hosts[node])
+
+    def exec(self, node: str, *args: str, input: str = "", check: bool = True) -> subprocess.CompletedProcess[str]:
+        """Runs a command on a node. With `check`, an exit code other than 0 raises `CommandFailed`."""
+        command = self._command("exec", node, "--", *args)
+        done = subprocess.run(command, input=input, capture_output=True, text=True, errors="replace", check=False)
+        return checked(done) if check else done
+
+    def cut(self, *names: str) -> None:
+        """Disconnects sites or nodes."""
+        self._call("cut", "--", *names)
+
+    def heal(self, *names: str) -> None:
+        """Reconnects sites or nodes; all, if none is named."""
+        self._call("heal", "--", *names)
+
+    def stop(self, node: str, *, power: bool = False) -> None:
+        """Shuts a node down, or cuts its power."""
+        self._call("stop", *(["--power"] if power else []), "--", node)
+
+    def start(self, node: str) -> None:
+        """Boots a stopped node."""
+        self._call("start", "--", node)
+
+    def _command(self, verb: str, *args: str) -> list[str]:
+        return [self._program, "lab", verb, f"--name={self.name}", *args]
+
+    def _call(self, verb: str, *args: str) -> str:
+        command = self._command(verb, *args)
+        done = subprocess.run(command, input="", capture_output=True, text=True, errors="replace", check=False)
+        if done.returncode != 0:
+            raise LabError(done.stderr.strip())
+        return done.stdout
+
+    def _end(self) -> None:
+        with self._log:
+            self._run.communicate()
+            self._log.seek(0)
+            if self._run.returncode != 0:
+                raise LabError(self._log.read().strip()) from None
