@@ -17,7 +17,8 @@ use weft_proto::{
         binding_service_client::BindingServiceClient, cluster_service_client::ClusterServiceClient,
         container_layer_service_client::ContainerLayerServiceClient,
         container_service_client::ContainerServiceClient, event_service_client::EventServiceClient,
-        image_service_client::ImageServiceClient,
+        fault_service_client::FaultServiceClient, image_service_client::ImageServiceClient,
+        local_fault_service_client::LocalFaultServiceClient,
         local_network_service_client::LocalNetworkServiceClient,
         network_service_client::NetworkServiceClient, node_service_client::NodeServiceClient,
         plugin_service_client::PluginServiceClient, policy_service_client::PolicyServiceClient,
@@ -141,6 +142,9 @@ stubs! {
     services -> ServiceServiceClient;
     stacks -> StackServiceClient;
     policies -> PolicyServiceClient;
+    faults -> FaultServiceClient;
+    /// Faults of the connected node.
+    local_faults -> LocalFaultServiceClient;
     /// Bindings of volumes to nodes.
     bindings -> BindingServiceClient;
     tasks -> TaskServiceClient;

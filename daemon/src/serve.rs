@@ -31,6 +31,7 @@ use weft_proto::v1::{
     container_layer_service_server::ContainerLayerServiceServer,
     container_service_server::ContainerServiceServer, event_service_server::EventServiceServer,
     image_peer_service_server::ImagePeerServiceServer, image_service_server::ImageServiceServer,
+    local_fault_service_server::LocalFaultServiceServer,
     local_network_service_server::LocalNetworkServiceServer,
     plugin_service_server::PluginServiceServer, recovery_service_server::RecoveryServiceServer,
     runtime_service_server::RuntimeServiceServer, trace_service_server::TraceServiceServer,
@@ -124,6 +125,7 @@ fn services(node: &Arc<Node>) -> (AuthorizationLayer, Routes) {
         .add_service(ContainerServiceServer::new(ContainerApi::new(node.worker())))
         .add_service(RuntimeServiceServer::new(RuntimeApi::new(node.worker())))
         .add_service(TraceServiceServer::new(Sources::from(&**node.worker())))
+        .add_service(LocalFaultServiceServer::new(Sources::from(&**node.worker())))
         .add_service(EventServiceServer::new(EventApi))
         .add_service(LocalNetworkServiceServer::new(NetworkApi::new(node.worker())))
         .add_service(ImageServiceServer::new(ImageApi::new(node.worker())))

@@ -39,6 +39,7 @@ pub mod request;
 pub mod roots;
 pub mod seal;
 pub mod serve;
+mod spared;
 pub mod store;
 #[cfg(test)]
 mod testing;
@@ -71,6 +72,7 @@ pub use renewal::renew_at;
 pub use request::NodeKey;
 pub use roots::{Signer, root_id};
 pub use seal::{Cipher, NotOpened};
+pub use spared::{SPARED_PORTS, spared_channel};
 pub use token::{JoinToken, TokenFormatError, ca_digest};
 pub use trial::{TrialError, try_connection};
 pub use trust::{IssuedError, issued_by};

@@ -9,6 +9,7 @@ mod by_hand;
 mod changes;
 pub mod cluster;
 mod external;
+mod faults;
 mod image_directory;
 mod image_pins;
 pub mod join;
@@ -35,6 +36,8 @@ mod worker_view;
 use tonic::{Request, Status, service::Routes};
 use weft_model::NodeId;
 use weft_proto::v1::binding_service_server::BindingServiceServer;
+use weft_proto::v1::fault_service_server::FaultServiceServer;
+use weft_proto::v1::fault_sync_service_server::FaultSyncServiceServer;
 use weft_proto::v1::image_directory_service_server::ImageDirectoryServiceServer;
 use weft_proto::v1::service_image_service_server::ServiceImageServiceServer;
 use weft_proto::v1::{
@@ -68,6 +71,8 @@ pub fn add_services(routes: Routes, slot: ManagerSlot) -> Routes {
         .add_service(NodeServiceServer::new(api.clone()))
         .add_service(NetworkServiceServer::new(api.clone()))
         .add_service(PolicyServiceServer::new(api.clone()))
+        .add_service(FaultServiceServer::new(api.clone()))
+        .add_service(FaultSyncServiceServer::new(api.clone()))
         .add_service(BindingServiceServer::new(api.clone()))
         .add_service(ServiceServiceServer::new(api.clone()))
         .add_service(SecretServiceServer::new(api.clone()))

@@ -3,6 +3,7 @@
 
 mod control;
 mod drain;
+mod faults;
 mod heartbeat;
 mod keys;
 mod members;
@@ -53,6 +54,7 @@ async fn lead(core: &Arc<Core>, term: u64) {
     let mut scope = JoinSet::new();
     scope.spawn(control::run(Arc::clone(core)));
     scope.spawn(drain::run(Arc::clone(core)));
+    scope.spawn(faults::run(Arc::clone(core)));
     scope.spawn(keys::run(Arc::clone(core)));
     scope.spawn(heartbeat::run(Arc::clone(core)));
     scope.spawn(members::run(Arc::clone(core)));

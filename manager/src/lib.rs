@@ -14,6 +14,7 @@ pub mod ca;
 pub mod clock;
 mod config;
 pub mod dispatcher;
+mod fault_board;
 pub mod gate;
 mod history;
 mod leader;

@@ -26,6 +26,7 @@ use crate::{
     clock::Clock,
     config::{ManagerConfig, ManagerTimings},
     dispatcher::Sessions,
+    fault_board::FaultBoard,
     history::History,
     store::Store,
 };
@@ -50,6 +51,7 @@ pub(crate) struct Core {
     pub(crate) plugins: Option<Arc<dyn Allocator>>,
     pub(crate) sessions: Sessions,
     pub(crate) history: History,
+    pub(crate) faults: FaultBoard,
     /// Changes when a caller may have lost a permission.
     pub(crate) restrictions: tokio::sync::watch::Sender<()>,
     pub(crate) channels: Channels,
@@ -67,6 +69,7 @@ impl Core {
     pub(crate) fn new(config: ManagerConfig, store: Store<State>, channels: Channels) -> Self {
         Self {
             history: History::new(store.view()),
+            faults: FaultBoard::default(),
             restrictions: Default::default(),
             store,
             node: config.node,

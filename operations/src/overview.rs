@@ -11,7 +11,7 @@ use std::{
 use jiff::Timestamp;
 use serde::Serialize;
 use tonic::Status;
-use weft_proto::v1;
+use weft_proto::{convert::fault, v1};
 
 use crate::condition::{self, Severity};
 use traffic::{Meter, Traffic};
@@ -26,6 +26,8 @@ pub struct Overview {
     pub nodes: Vec<Node>,
     pub services: Vec<Service>,
     pub networks: Vec<Network>,
+    /// One line for each fault.
+    pub faults: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -101,6 +103,7 @@ impl Sampler {
             nodes: nodes.iter().map(|it| self.node(it, running(&it.id))).collect(),
             services: services.iter().map(|it| self.service(it, tasks_of(&it.id))).collect(),
             networks: networks.iter().map(|it| network(it, running(&it.id))).collect(),
+            faults: faults(client).await?,
         };
         overview.nodes.sort_by(|a, b| a.name.cmp(&b.name));
         overview.services.sort_by(|a, b| a.name.cmp(&b.name));
@@ -148,6 +151,21 @@ impl Sampler {
             name: spec.name,
         }
     }
+}
+
+async fn faults(client: &Client) -> Result<Vec<String>, Status> {
+    let faults = match client.faults().list(v1::ListFaultsRequest::default()).await {
+        // Earlier releases have no faults.
+        Err(status) if status.code() == tonic::Code::Unimplemented => Vec::new(),
+        answer => answer?.into_inner().faults,
+    };
+    let line = |it: &v1::Fault| {
+        let left = time::go_duration(
+            it.time_left.map_or(0, |left| i128::from(left.seconds) * 1_000_000_000),
+        );
+        format!("fault {} ends in {left}", fault::summary(it))
+    };
+    Ok(faults.iter().filter(|it| it.time_left.is_some()).map(line).collect())
 }
 
 fn is_running(task: &v1::Task) -> bool {

@@ -15,6 +15,7 @@ mod containers;
 mod describe;
 mod events;
 mod exec;
+mod faults;
 mod find;
 mod image_peer;
 mod images;
@@ -72,6 +73,8 @@ pub struct Sources {
     pub links: Option<Links>,
     /// Other firewalls of the host; `None` in simulations.
     pub firewalls: Option<Arc<crate::network::firewall::Firewalls>>,
+    /// `None` in simulations.
+    pub faults: Option<Arc<crate::network::faults::Faults>>,
 }
 
 impl From<&Worker> for Sources {
@@ -86,6 +89,7 @@ impl From<&Worker> for Sources {
             health: worker.health(),
             links: worker.links(),
             firewalls: worker.firewalls().cloned(),
+            faults: worker.faults().cloned(),
         }
     }
 }

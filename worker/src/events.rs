@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use weft_model::{
     Container, Network, Node, Service, State, secret::SecretKind, spec::Mode, state::Pair,
 };
+use weft_proto::convert::fault;
 use weft_worker_runtime::events::{container, publish, publish_in};
 
 /// Docker's word for events of the cluster.
@@ -94,6 +95,20 @@ pub fn cluster_changed(before: &State, after: &State) {
             let attributes = [("name", binding.name.as_str()), ("node", &binding.hostname)];
             publish_in(SWARM, "volume", action, binding.name.clone(), &attributes);
         }
+    }
+    for Pair { old, new } in before.changed_faults(after) {
+        let (action, fault) = match (old, new) {
+            (None, Some(new)) => ("create", new),
+            (Some(old), None) => ("remove", old),
+            // Renewals come every few seconds.
+            (Some(_), Some(_)) | (None, None) => continue,
+        };
+        let wire = fault::fault(before, fault);
+        let spec = wire.spec.unwrap_or_default();
+        let (from, to) = (fault::side(&spec.sources), fault::side(&spec.targets));
+        let attributes =
+            [("name", wire.id.as_str()), ("from", &from), ("to", &to), ("effect", &wire.effect)];
+        publish_in(SWARM, "fault", action, wire.id.clone(), &attributes);
     }
     for kind in [SecretKind::Secret, SecretKind::Config] {
         for (secret, change) in changes(before.secrets(kind), after.secrets(kind), |it| it.id) {

@@ -10,7 +10,8 @@ use weft_worker_runtime::{
 
 use crate::agent::stand_in::{self, Ending};
 use crate::{
-    attach::Routers, network::firewall, network::tunnel::Process, network::tunnel::process::Program,
+    attach::Routers, network::faults, network::firewall, network::tunnel::Process,
+    network::tunnel::process::Program,
 };
 
 /// Time between the stop signal and SIGKILL, for a container whose own is unknown.
@@ -52,6 +53,7 @@ pub async fn reset(
     Process::new(Program::default(), run_dir).stop().await;
     let devices = own_devices().unwrap_or_default();
     failures.extend(firewall::remove(devices, containers == Containers::Remove).await);
+    failures.extend(faults::remove_all(run_dir).err().map(|error| error.to_string()));
     let report = Reconciler::new(run_dir)?.clear().await?;
     failures.extend(report.failed.iter().map(ToString::to_string));
     failures.extend(report.unreachable.values().map(ToString::to_string));

@@ -27,7 +27,8 @@ use crate::{
     agent::{cache::Cache, report::ReportQueue, run_key::RunKey},
     containers::{context::Context, health::HealthRegistry},
     network::{
-        desired::AssignmentIndex, drivers::NetworkDrivers, firewall::Firewalls, links::Links,
+        desired::AssignmentIndex, drivers::NetworkDrivers, faults::Faults, firewall::Firewalls,
+        links::Links,
     },
     plugins::{Plugins, volumes::VolumeDrivers},
 };
@@ -55,6 +56,11 @@ impl Worker {
     /// Returns the host's other firewalls; `None` in simulations.
     pub fn firewalls(&self) -> Option<&Arc<Firewalls>> {
         self.firewalls.as_ref()
+    }
+
+    /// Returns the faults of this node; `None` in simulations.
+    pub fn faults(&self) -> Option<&Arc<Faults>> {
+        self.context.reconciler.faults.as_ref()
     }
 
     pub fn images(&self) -> Arc<Images> {

@@ -7,6 +7,7 @@ pub mod cluster;
 pub mod connection;
 pub mod container;
 pub mod context;
+pub mod fault;
 pub mod image;
 pub mod lab;
 pub mod layer;
@@ -74,6 +75,9 @@ pub enum Command {
     /// Manage the allowed connections inside networks
     #[command(subcommand)]
     Policy(policy::PolicyCommand),
+    /// Make links slow, lossy or dead for a while
+    #[command(subcommand)]
+    Fault(fault::FaultCommand),
     /// Manage volumes
     #[command(subcommand)]
     Volume(volume::VolumeCommand),

@@ -18,6 +18,7 @@ pub mod dial_stdio;
 pub mod doctor;
 pub mod events;
 pub mod exec;
+pub mod fault;
 pub mod health;
 pub mod image;
 pub mod import;
@@ -151,6 +152,7 @@ pub async fn run(client: &Client, command: Command, context: &mut Context<'_>) -
         Command::Node(command) => node::run(client, command, context).await,
         Command::Network(command) => network::run(client, command, context).await,
         Command::Policy(command) => policy::run(client, command, context).await,
+        Command::Fault(command) => fault::run(client, command, context).await,
         Command::Volume(command) => volume::run(client, command, context).await,
         Command::Plugin(command) => plugin::run(client, command, context).await,
         Command::Secret(command) => secret::run(client, SecretKind::Secret, command, context).await,

@@ -65,6 +65,14 @@ pub const EXAMPLES: &[(&[&str], &str)] = &[
     (&["secret create"], "weft secret create db_password ./password"),
     (&["config create"], "weft config create site ./site.conf"),
     (&["policy create"], "weft policy create --network backend --from service=api --to service=db"),
+    (
+        &["fault add"],
+        "weft fault add --from web --to db --delay 50ms --jitter 10ms --loss 1%\n\
+         weft fault add --from etcd.1 --to etcd --partition --for 30s\n\
+         weft fault add --from node=n1 --to node=n2,n3 --partition",
+    ),
+    (&["fault run"], "weft fault run --from web --to db --partition -- ./test.sh"),
+    (&["fault rm"], "weft fault rm f1\nweft fault rm --all"),
     (&["trace"], "weft trace web db:5432"),
     (&["lab up"], "weft lab up\nweft lab up -f upgrade.yml --name upgrade"),
     (&["lab run"], "weft lab run -- ./test.sh"),

@@ -82,10 +82,11 @@ function showTopology({ networks, services, nodes }) {
 }
 
 function show(overview) {
-  const { error, nodes, services, networks } = overview;
+  const { error, nodes, services, networks, faults } = overview;
   document.querySelector("main").className = error ? "stale" : "";
   if (error) return showStatus([error]);
-  showStatus([...nodes, ...services].flatMap((item) => item.problem ?? []), services.flatMap((item) => item.note ?? []));
+  const notes = [...faults, ...services.flatMap((item) => item.note ?? [])];
+  showStatus([...nodes, ...services].flatMap((item) => item.problem ?? []), notes);
   showTopology(overview);
   showTable("services", ["Name", "Mode", "Replicas", "In", "Out"], services,
     (it) => [it.name, it.mode, it.replicas, it.traffic.received, it.traffic.sent]);

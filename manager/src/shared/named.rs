@@ -30,6 +30,7 @@ macro_rules! requests {
 }
 
 requests!(
+    AddFaultRequest,
     BindVolumeRequest,
     ClientCertificateRequest,
     CreateNetworkRequest,

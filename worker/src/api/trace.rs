@@ -27,9 +27,10 @@ impl TraceService for Sources {
         let netns = fs::File::open(format!("/proc/{pid}/ns/net"))?;
         let etc = self.state_dir.join("containers").join(found.id.as_str()).join("etc");
         let assignments = self.assigned.borrow().1.clone();
+        let faults = self.faults.as_ref().map(|faults| faults.in_force()).unwrap_or_default();
         let hops = blocking(move || {
             let assigned = AssignmentIndex::new(&assignments);
-            Trace { netns, etc, assigned, port, ipv6 }.run(&destination)
+            Trace { netns, etc, assigned, faults, port, ipv6 }.run(&destination)
         });
         Ok(Response::new(TraceResponse { hops: hops.await? }))
     }

@@ -150,7 +150,14 @@ impl ContainerDriver {
     async fn wait_connected(&self, owner: &mut impl Owner) -> Result<(), Abort> {
         let revision = owner.addresses().await?;
         let reconciler = &self.context.reconciler;
-        let mut applied = pin!(reconciler.wait_applied(self.holder, revision, NETWORK_DEADLINE));
+        let faults = reconciler.faults.as_ref().filter(|_| matches!(self.holder, Holder::Task(_)));
+        let mut applied = pin!(async {
+            reconciler.wait_applied(self.holder, revision, NETWORK_DEADLINE).await?;
+            if let Some(faults) = faults {
+                faults.cover_new_task().await;
+            }
+            Ok::<(), String>(())
+        });
         while owner.is_wanted() {
             tokio::select! {
                 done = &mut applied => return done.map_err(|why| Abort::failed(format!("network: {why}"))),

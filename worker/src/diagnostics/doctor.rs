@@ -26,7 +26,7 @@ use std::{cmp::Reverse, path::Path};
 
 pub use facts::Facts;
 
-use crate::local::Pending;
+use crate::{local::Pending, network::faults::LocalFault};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
@@ -82,6 +82,7 @@ pub fn examine(facts: &Facts) -> Vec<Finding> {
     findings.extend(firewall::examine(facts));
     match &facts.daemon {
         Some(daemon) => {
+            findings.extend(daemon.faults.iter().map(fault));
             findings.extend(daemon.pending.iter().map(setting));
             findings.extend(daemon.lost.iter().map(|files| lost(files)));
             findings.extend(resolvers::examine(&daemon.resolvers));
@@ -96,6 +97,15 @@ pub fn examine(facts: &Facts) -> Vec<Finding> {
     }
     findings.sort_by_key(|finding| Reverse(finding.severity));
     findings
+}
+
+fn fault(fault: &LocalFault) -> Finding {
+    Finding::warning(
+        "faults",
+        format!("fault {} is in force for another {}", fault.summary(), span(fault.time_left())),
+        "it was added on purpose, and may cause other findings",
+        format!("weft fault rm {0}, or without managers: weft fault rm --local {0}", fault.id),
+    )
 }
 
 fn setting(pending: &Pending) -> Finding {

@@ -21,7 +21,7 @@ use weft_model::{
 use weft_proto::v1::TraceHop;
 
 use super::doctor::ping;
-use crate::network::desired::AssignmentIndex;
+use crate::network::{desired::AssignmentIndex, faults::LocalFault};
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of addresses or tasks that are tried.
@@ -32,6 +32,7 @@ pub(crate) struct Trace<'a> {
     /// Directory with the container's hosts and resolv.conf.
     pub etc: PathBuf,
     pub assigned: AssignmentIndex<'a>,
+    pub faults: Vec<LocalFault>,
     /// TCP port; 0: ping.
     pub port: u16,
     /// Whether a name stands only for its IPv6 addresses.
@@ -183,6 +184,10 @@ impl Trace<'_> {
         let name = peer.names.get(usize::from(peer.service.is_some())).map_or("", String::as_str);
         let link = self.link(peer);
         let silent = result.as_ref().is_err_and(|it| it.kind() != io::ErrorKind::ConnectionRefused);
+        let faults = self.faults_between(own, peer, result.is_err());
+        if faults.iter().any(|hop| hop.failed) {
+            return [vec![passed("link", link)], faults].concat();
+        }
         if silent && !self.is_allowed(own, peer) {
             let text = format!("no policy allows this connection to {name}");
             return vec![passed("link", link), failed("policy", text, "weft policy ls")];
@@ -205,7 +210,33 @@ impl Trace<'_> {
             };
             return vec![failed("link", format!("{link}: {why}"), "weft doctor")];
         }
-        vec![passed("link", link), self.target(&format!("{name} at "), to, &result)]
+        let target = self.target(&format!("{name} at "), to, &result);
+        [vec![passed("link", link)], faults, vec![target]].concat()
+    }
+
+    /// Returns a hop for each fault on the way there or back. Those that can stop a probe are blamed
+    /// if it has failed.
+    fn faults_between(
+        &self,
+        own: &EndpointItem,
+        peer: &EndpointItem,
+        has_failed: bool,
+    ) -> Vec<TraceHop> {
+        let on_the_way = self.faults.iter().filter(|fault| {
+            let ports = &fault.item.spec.ports;
+            (ports.is_empty() || ports.contains(&(Protocol::Tcp, self.port)))
+                && fault.is_between(&self.assigned, own, peer)
+        });
+        let hop = |fault: &LocalFault| {
+            let effect = fault.item.spec.effect;
+            let can_stop =
+                effect.cut.is_some() || !effect.loss.is_none() || effect.delay >= TIMEOUT / 2;
+            match has_failed && can_stop {
+                true => failed("fault", fault.summary(), format!("weft fault rm {}", fault.id)),
+                false => passed("fault", fault.summary()),
+            }
+        };
+        on_the_way.map(hop).collect()
     }
 
     fn link(&self, peer: &EndpointItem) -> String {

@@ -11,7 +11,7 @@ use tokio_util::task::AbortOnDropHandle;
 use weft_dns::{Server, files::Overrides};
 use weft_model::{State, object::Holder};
 
-use super::{defaults::Defaults, desired::LocalSandbox, tunnel::LocalTunnel};
+use super::{defaults::Defaults, desired::LocalSandbox, faults::Faults, tunnel::LocalTunnel};
 use crate::{cluster::Assigned, host::resolv_conf::HostConf};
 
 mod errors;
@@ -44,6 +44,8 @@ pub struct DataplaneReconciler {
     _task: AbortOnDropHandle<()>,
     sandboxes: watch::Sender<BTreeMap<Holder, SandboxConfig>>,
     status: watch::Receiver<ReconcileStatus>,
+    /// `None` in simulations.
+    pub faults: Option<Arc<Faults>>,
 }
 
 /// This node's own networks and containers, as input for the loop.
@@ -67,11 +69,11 @@ impl DataplaneReconciler {
     ) -> Self {
         let (sandboxes, wanted) = watch::channel(adopted);
         let (status_sender, status) = watch::channel(ReconcileStatus::default());
-        let repairs = Repairs::default();
+        let (repairs, faults) = (Repairs::default(), kernel.faults());
         let task = tokio::spawn(
             Loop { kernel, assigned, own, end, wanted, names, host, status_sender, repairs }.run(),
         );
-        Self { _task: AbortOnDropHandle::new(task), sandboxes, status }
+        Self { _task: AbortOnDropHandle::new(task), sandboxes, status, faults }
     }
 
     /// Adds or changes a sandbox.

@@ -43,6 +43,9 @@ impl Worker {
         self.attachments.set_identity(Some(membership.identity.clone()));
         let cluster = images::Cluster::new(membership.identity.clone(), self.session_status());
         self.context.images.set_cluster(Some(cluster));
+        if let Some(faults) = self.faults() {
+            faults.set_identity(membership.identity.clone());
+        }
         self.join_by(dial, membership).await;
     }
 

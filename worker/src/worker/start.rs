@@ -213,6 +213,9 @@ impl Worker {
         let host = Arc::clone(&context.host);
         running.spawn(async move { host.follow().await });
         running.spawn(Arc::clone(&context.drivers).run());
+        if let Some(faults) = &context.reconciler.faults {
+            running.spawn(Arc::clone(faults).run());
+        }
         if let Some(local) = &local {
             running.spawn(Arc::clone(local).follow_plugins());
             running.spawn(Arc::clone(local).run(own_leftovers));

@@ -19,8 +19,9 @@ use self::line::Line;
 pub use self::rules::{Flow, Hook, Match};
 pub use self::schedule::Pacer;
 use self::table::Table;
-pub use self::table::sweep;
 use super::KernelError;
+use super::netns::NetnsHandle;
+use crate::dataplane::NetnsRef;
 
 /// Numbers of packets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -56,6 +57,9 @@ pub enum Crossing {
 pub struct Impairment {
     table: Table,
     line: Option<Line>,
+    /// Counters of the line, once it is closed.
+    held: Counters,
+    is_left: bool,
 }
 
 impl Impairment {
@@ -67,18 +71,26 @@ impl Impairment {
         crossing: Crossing,
         effect: Effect,
     ) -> Result<Self, KernelError> {
-        let mut impairment = Self::open(number.into(), effect, Pacer::default())?;
+        let mut impairment = Self::open(None, number.into(), effect, Pacer::default())?;
         let matches = vec![Match::Interface(crossing, interface.to_owned())];
         impairment.select(&[Flow { hook: Hook::Forward, matches }], None)?;
         Ok(impairment)
     }
 
-    /// Prepares an effect in the calling thread's namespace, for no packets yet. Impairments with
-    /// clones of one `pacer` share their rate.
-    pub fn open(number: u64, effect: Effect, pacer: Pacer) -> Result<Self, KernelError> {
-        let queue = line::is_needed(&effect).then(|| line::queue_number(number));
-        let line = queue.map(|queue| Line::start(queue, effect, pacer)).transpose()?;
-        Ok(Self { table: Table::open(number, effect, queue)?, line })
+    /// Prepares an effect in a sandbox or in the calling thread's namespace, for no packets yet.
+    /// Impairments with clones of one `pacer` share their rate.
+    pub fn open(
+        sandbox: Option<&NetnsRef>,
+        number: u64,
+        effect: Effect,
+        pacer: Pacer,
+    ) -> Result<Self, KernelError> {
+        inside(sandbox, || {
+            let queue = line::is_needed(&effect).then(|| line::queue_number(number));
+            let line = queue.map(|queue| Line::start(queue, effect, pacer)).transpose()?;
+            let table = Table::open(number, effect, queue)?;
+            Ok(Self { table, line, held: Counters::default(), is_left: false })
+        })
     }
 
     /// Applies the effect to these flows instead of the former ones, until `end` or without one.
@@ -86,19 +98,59 @@ impl Impairment {
         self.table.write(flows, end)
     }
 
+    /// Returns false if another program has removed rules.
+    pub fn is_intact(&mut self) -> bool {
+        self.table.is_intact()
+    }
+
     pub fn counters(&mut self) -> Result<Counters, KernelError> {
-        let held = self.line.as_ref().map(Line::counters).unwrap_or_default();
+        let held = self.line.as_ref().map_or(self.held, Line::counters);
         Ok(Counters { dropped: self.table.dropped()?, ..held })
+    }
+
+    /// Ends the effect and releases the waiting packets, but keeps the table until the value is
+    /// dropped. When a hook goes, the kernel drops the packets in all queues of its namespace.
+    pub fn stop(&mut self) -> Result<(), KernelError> {
+        let emptied = self.table.write(&[], None);
+        self.held = self.line.take().map_or(self.held, |line| line.counters());
+        emptied
+    }
+
+    /// Releases the waiting packets, and leaves the rules to their timeout or to a later process.
+    pub fn leave(mut self) {
+        self.is_left = true;
     }
 }
 
 impl Drop for Impairment {
     fn drop(&mut self) {
-        // The kernel drops queued packets when a hook goes, so they are let through first.
-        let emptied = self.table.write(&[], None);
-        self.line = None;
-        if let Err(error) = self.table.delete().and(emptied) {
+        if self.is_left {
+            return;
+        }
+        let stopped = if self.line.is_some() { self.stop() } else { Ok(()) };
+        if let Err(error) = self.table.delete().and(stopped) {
             tracing::warn!(%error, "failed to remove the table of a fault");
         }
     }
+}
+
+/// Removes the tables of all faults but the `kept` ones from a sandbox, or from the calling thread's
+/// namespace.
+pub fn sweep(sandbox: Option<&NetnsRef>, kept: &[u64]) -> Result<(), KernelError> {
+    inside(sandbox, || table::sweep(kept))
+}
+
+fn inside<T: Send>(
+    sandbox: Option<&NetnsRef>,
+    work: impl FnOnce() -> Result<T, KernelError> + Send,
+) -> Result<T, KernelError> {
+    let Some(sandbox) = sandbox else { return work() };
+    let home = NetnsHandle::current()?;
+    let netns = NetnsHandle::open(sandbox, &home)?;
+    std::thread::scope(|scope| {
+        let thread =
+            std::thread::Builder::new().spawn_scoped(scope, || netns.enter(&home, work)?);
+        let thread = thread.map_err(|error| KernelError::io("starting a thread", &error))?;
+        thread.join().map_err(|_| KernelError::errno("a thread panicked", libc::EIO))?
+    })
 }

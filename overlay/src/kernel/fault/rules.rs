@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 
 use weft_model::fault::{Cut, Effect, Loss};
 
@@ -21,9 +21,10 @@ pub(super) const ALIVE: &str = "alive";
 /// The counter of dropped packets.
 pub(super) const DROPPED: &str = "dropped";
 
-/// Priority of the chains for the delay line: after reassembly, and before connection tracking.
-const HOLD: i32 = -360;
-const DROP: i32 = -350;
+/// Priorities of the chains for delay lines: after reassembly, and before connection tracking. Later
+/// faults get later ones, because a waiting packet remembers only the position of its chain.
+const HOLD: Range<i32> = -399..DROP;
+const DROP: i32 = -310;
 /// A reset needs the tracked connection to return through a virtual address.
 const REJECT: i32 = -160;
 
@@ -82,9 +83,10 @@ pub(super) struct Chain {
 
 impl Contents {
     /// Returns the contents of a table. `queue` is the expression that leads to the delay line.
-    pub(super) fn new(flows: &[Flow], effect: &Effect, queue: Option<&str>) -> Self {
+    pub(super) fn new(number: u64, flows: &[Flow], effect: &Effect, queue: Option<&str>) -> Self {
         let mut contents = Self::default();
-        let hold = queue.map(|queue| ("hold", HOLD, vec![vec![queue.to_owned()]]));
+        let place = HOLD.start + (number % HOLD.len() as u64) as i32;
+        let hold = queue.map(|queue| ("hold", place, vec![vec![queue.to_owned()]]));
         let priority = if effect.cut == Some(Cut::Reject) { REJECT } else { DROP };
         let lose = dropping(effect).map(|rules| ("lose", priority, rules));
         let selections: Vec<_> = flows.iter().map(|it| (it.hook, contents.select(it))).collect();

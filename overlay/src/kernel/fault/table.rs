@@ -28,9 +28,12 @@ static QUEUE_FORM: OnceLock<usize> = OnceLock::new();
 #[derive(Debug)]
 pub(super) struct Table {
     socket: Socket,
+    number: u64,
     name: String,
     effect: Effect,
     queue: Option<u16>,
+    /// Number of the rules that were written last.
+    rules: usize,
 }
 
 impl Table {
@@ -41,7 +44,7 @@ impl Table {
         queue: Option<u16>,
     ) -> Result<Self, KernelError> {
         let socket = Socket::open(libc::NETLINK_NETFILTER)?;
-        Ok(Self { socket, name: format!("{PREFIX}{number}"), effect, queue })
+        Ok(Self { socket, number, name: format!("{PREFIX}{number}"), effect, queue, rules: 0 })
     }
 
     pub(super) fn write(
@@ -69,7 +72,7 @@ impl Table {
         queue: Option<&str>,
         end: Option<Instant>,
     ) -> Result<(), KernelError> {
-        let Contents { chains, sets } = Contents::new(flows, &self.effect, queue);
+        let Contents { chains, sets } = Contents::new(self.number, flows, &self.effect, queue);
         // Without a chain, all rules of the table are deleted.
         let mut changes = vec![self.create(NFT_MSG_NEWTABLE), self.message(NFT_MSG_DELRULE, 0)];
         changes.push(ruleset::new_counter(NFPROTO_INET, &self.name, DROPPED));
@@ -88,6 +91,7 @@ impl Table {
                 changes.push(self.rule(name, rule)?);
             }
         }
+        self.rules = chains.values().map(|chain| chain.rules.len()).sum();
         transaction::send(&mut self.socket, changes)
     }
 
@@ -147,6 +151,14 @@ impl Table {
         Ok(new)
     }
 
+    /// Returns whether the table has as many rules as were written.
+    pub(super) fn is_intact(&mut self) -> bool {
+        let mut question = message(NFT_MSG_GETRULE, NLM_F_REQUEST | NLM_F_DUMP, NFPROTO_INET);
+        question.text(NFTA_RULE_TABLE, &self.name);
+        let rules = self.socket.dump("nftables rules", &question, |_, rows| rows.push(()));
+        rules.is_ok_and(|rules| rules.len() == self.rules)
+    }
+
     /// Returns the number of dropped packets. Fails if somebody has removed the table.
     pub(super) fn dropped(&mut self) -> Result<u64, KernelError> {
         let counters = ruleset::counters_of(&mut self.socket, NFPROTO_INET, &self.name)?;
@@ -175,7 +187,7 @@ impl Table {
 }
 
 /// Removes the tables of all faults but the `kept` ones from the calling thread's namespace.
-pub fn sweep(kept: &[u64]) -> Result<(), KernelError> {
+pub(super) fn sweep(kept: &[u64]) -> Result<(), KernelError> {
     let question = message(NFT_MSG_GETTABLE, NLM_F_REQUEST | NLM_F_DUMP, NFPROTO_INET);
     let mut socket = Socket::open(libc::NETLINK_NETFILTER)?;
     let numbers: Vec<u64> = socket.dump("nftables tables", &question, |message, rows| {

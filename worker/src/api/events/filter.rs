@@ -3,10 +3,11 @@
 use weft_model::spec::{Field, Invalid};
 use weft_proto::v1::Event;
 
-const TYPES: [&str; 10] = [
+const TYPES: [&str; 11] = [
     "config",
     "container",
     "daemon",
+    "fault",
     "image",
     "network",
     "node",

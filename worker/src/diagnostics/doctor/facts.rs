@@ -105,6 +105,8 @@ pub struct Daemon {
     pub failed: Vec<Failed>,
     /// Services that are not healthy: all on a manager, otherwise those with tasks on this node.
     pub services: Vec<AilingService>,
+    /// Faults that are in force on this node.
+    pub faults: Vec<crate::network::faults::LocalFault>,
     /// Daemon settings that are not in effect.
     pub pending: Vec<Pending>,
     /// Files of containers that are missing from the node's log.

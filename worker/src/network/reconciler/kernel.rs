@@ -12,7 +12,9 @@ use weft_worker_runtime::Holders;
 
 use super::ports::{PortHolder, UnavailablePorts};
 use super::{paths::PathMonitor, silent::SilenceMonitor};
-use crate::network::{firewall::Firewalls, tunnel::Process, tunnel::process::Program};
+use crate::network::{
+    faults::Faults, firewall::Firewalls, tunnel::Process, tunnel::process::Program,
+};
 
 /// Duration after which a reconciliation may be waiting for a userspace WireGuard process that
 /// hangs.
@@ -50,6 +52,11 @@ pub trait HostKernel: Send + 'static {
         BTreeSet::new()
     }
 
+    /// Returns the faults of this node; a kernel in memory has none.
+    fn faults(&self) -> Option<Arc<Faults>> {
+        None
+    }
+
     /// Waits until one of Weft's objects may have changed since the last call.
     fn changed(&mut self) -> impl Future<Output = ()> + Send;
 }
@@ -64,6 +71,7 @@ pub struct LiveKernel {
     paths: PathMonitor,
     silent: SilenceMonitor,
     firewalls: Arc<Firewalls>,
+    faults: Arc<Faults>,
 }
 
 impl LiveKernel {
@@ -76,7 +84,8 @@ impl LiveKernel {
         let paths = PathMonitor::open(run_dir).map_err(ReconcilerError::Open)?;
         let (ports, silent) = (PortHolder::new(holders), SilenceMonitor::new());
         let firewalls = Arc::new(Firewalls::start());
-        Ok(Self { reconciler, changes, process, ports, paths, silent, firewalls })
+        let faults = Arc::new(Faults::open(run_dir));
+        Ok(Self { faults, reconciler, changes, process, ports, paths, silent, firewalls })
     }
 
     pub fn firewalls(&self) -> Arc<Firewalls> {
@@ -130,6 +139,10 @@ impl HostKernel for LiveKernel {
 
     fn unreachable(&self) -> BTreeSet<IpAddr> {
         self.silent.nodes.unreachable()
+    }
+
+    fn faults(&self) -> Option<Arc<Faults>> {
+        Some(Arc::clone(&self.faults))
     }
 
     async fn changed(&mut self) {

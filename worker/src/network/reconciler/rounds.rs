@@ -87,6 +87,10 @@ impl<K: HostKernel> Loop<K> {
                 self.reserve_ports(&mut desired, &scope).await;
             }
             let desired = Arc::new(desired);
+            // A new sandbox has its faults before it has links.
+            if let Some(faults) = self.kernel.faults() {
+                faults.follow(&seen.assignments, &indexed, &desired).await;
+            }
             let unchanged = settled.take().filter(|settled| settled.desired == desired);
             let same = unchanged.is_some();
             let known =

@@ -57,6 +57,7 @@ impl TestNode {
             health: Arc::default(),
             links: None,
             firewalls: None,
+            faults: None,
         };
         let socket = lab.dir.path().join("api.sock");
         let incoming = unix_incoming(bind_unix(&socket).expect("socket"));
