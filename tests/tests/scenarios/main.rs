@@ -18,6 +18,7 @@ mod doctor;
 mod encrypted;
 mod encrypted_traffic;
 mod exercises;
+mod faults;
 mod firewalls;
 mod former_managers;
 mod grpc;
