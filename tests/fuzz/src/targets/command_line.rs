@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use weft_daemon::settings::check_text;
-use weft_docker_types::values::{self, mount, run};
+use weft_docker_types::values::{self, mount, named_port, run};
 use weft_template::{MAX_OUTPUT, Template};
 
 /// Values of command-line flags.
@@ -14,6 +14,13 @@ pub fn values(input: &[u8]) {
     let _ = (values::key_value(text), values::option(text), values::scale(text));
     let _ = (values::service_mode(text), values::preference(text), values::aux_address(text));
     let _ = (values::tail(text), values::seconds(text), values::env(text));
+    let _ = (named_port::selector(text), values::duration_or_default(text));
+    if let Ok(port) = named_port::parse(text) {
+        assert_eq!(named_port::parse(&named_port::text(&port)), Ok(port));
+    }
+    if let Ok(near) = text.parse::<weft_model::spec::Near>() {
+        assert_eq!(near.to_string().parse(), Ok(near));
+    }
     if let Ok((key, value)) = values::label(text) {
         assert!(!key.is_empty() && key.len() + value.len() <= text.len());
     }
