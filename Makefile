@@ -38,11 +38,11 @@ demo-shell: ## Open a shell on a host of the demo (HOST=n1)
 demo-down: ## Remove the demo
 	@$(DEMO) down
 
-lab-vms: setup-lab build ## Start a cluster of virtual machines (VMS=3)
-	@deploy/lab/vm run --vms $(or $(VMS),3) deploy/lab/cluster.sh
+lab-vms: root setup-lab build ## Start a cluster of virtual machines (VMS=3)
+	@deploy/lab-vms.sh
 
-lab-shell: setup-lab build ## The same, then open a shell on the first machine
-	@deploy/lab/vm shell --vms $(or $(VMS),3) deploy/lab/cluster.sh
+lab-shell: root setup-lab build ## The same, then open a shell on the first machine
+	@deploy/lab-vms.sh shell
 
 test: root setup-lab ## Run the tests (as root; T=FILTER for some of them)
 	$(CARGO) nextest run --workspace $(T) </dev/null
@@ -51,7 +51,7 @@ soak: root setup-lab setup-deb ## Run the long tests as well
 	WEFT_SOAK=1 $(CARGO) nextest run --workspace --profile soak --run-ignored all $(T) </dev/null
 
 root:
-	@[ "$$(id -u)" = 0 ] || { echo "error: the tests create network namespaces and need root" >&2; exit 1; }
+	@[ "$$(id -u)" = 0 ] || { echo "error: tests and labs create network namespaces and need root" >&2; exit 1; }
 
 interop: setup-lab ## Test with docker-py, Traefik, Podman, Nomad, libvirt and a real Swarm (needs micromamba)
 	@deploy/interop.sh

@@ -15,7 +15,14 @@ if [ ! -x "$clients/bin/rclone" ]; then
 fi
 DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends \
   fuse3 libvirt-clients libvirt-daemon-driver-qemu python3-venv python3-yaml </dev/null >/dev/null
-deploy/lab/vm fetch
+# The kernel of the machines that qemu and libvirt boot.
+kernel=target/interop-kernel
+if [ ! -d $kernel ]; then
+  rm -rf $kernel.new && mkdir -p $kernel.new
+  package=$(apt-cache depends linux-image-cloud-amd64 | awk '/Depends: linux-image/ { print $2; exit }')
+  (cd $kernel.new && apt-get download -qq -o APT::Sandbox::User=root "$package" && dpkg-deb -x ./*.deb .)
+  mv $kernel.new $kernel
+fi
 deploy/docker-py.sh
 
 skipped=()

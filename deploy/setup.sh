@@ -4,7 +4,7 @@
 #   setup.sh        tools for the build and the demo
 #   setup.sh deb    only tools for the Debian package
 #   setup.sh lint   tools for the demo and for lint.sh
-#   setup.sh lab    tools for the demo, the VM lab and the tests
+#   setup.sh lab    tools for the demo, labs with VMs and the tests
 #   setup.sh arm64  tools for the demo, to build for arm64, and to emulate it
 set -euo pipefail
 
@@ -21,8 +21,8 @@ needs=(gcc:gcc make:make)
 # qemu and tools to unpack kernels and distributions, and Open vSwitch for tests in network namespaces.
 [ "$what" != lab ] || needs+=(
   qemu-system-x86_64:qemu-system-x86 dpkg-deb:dpkg ovs-vsctl:openvswitch-switch mmdebstrap:mmdebstrap
-  curl:curl mke2fs:e2fsprogs docker-compose:docker-compose
   git:git dbus-daemon:dbus dhcpcd:dhcpcd-base ctr:containerd dockerd:docker.io
+  qemu-img:qemu-utils depmod:kmod curl:curl mke2fs:e2fsprogs docker-compose:docker-compose
 )
 # Ubuntu has Chromium only as a snap, which cannot run in the lab.
 if [ "$what" = lab ] && grep -qx ID=debian /etc/os-release; then needs+=(chromium:chromium); fi

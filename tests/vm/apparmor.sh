@@ -1,6 +1,6 @@
 #!/bin/sh
 # AppArmor, which Debian's kernels turn on.
-# shellcheck source=deploy/lab/guest/lab.sh
+# shellcheck source=tests/vm/lab.sh
 . /lab/lab.sh
 
 label=/proc/self/attr/apparmor/current
@@ -13,7 +13,8 @@ refused() { # TEXT COMMAND...
 }
 
 mount -t securityfs securityfs /sys/kernel/security
-mv /usr/bin/apparmor_parser /root
+parser=$(command -v apparmor_parser)
+mv "$parser" /root
 daemon
 weft run -d --name early "$image" sleep 1000000 >/dev/null
 weft doctor | grep 'warning.*apparmor_parser is missing'
@@ -21,7 +22,7 @@ weft info | grep 'AppArmor: not used: apparmor_parser is missing'
 refused 'apparmor_parser is missing' profile --security-opt apparmor=docker-default
 echo "without the parser, containers run and doctor warns"
 
-mv /root/apparmor_parser /usr/bin
+mv /root/apparmor_parser "$parser"
 weft run -d --name own --init -t "$image" sleep 1000000 >/dev/null
 [ "$(weft exec own cat /proc/1/attr/apparmor/current)" = "weft-default (enforce)" ]
 [ "$(weft exec -u 7 own cat $label)" = "weft-default (enforce)" ]

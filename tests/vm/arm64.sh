@@ -1,6 +1,6 @@
 #!/bin/sh
 # vm1 is an x86-64 machine and vm2 an arm64 one. They form a cluster, whose tasks reach each other.
-# shellcheck source=deploy/lab/guest/lab.sh
+# shellcheck source=tests/vm/lab.sh
 . /lab/lab.sh
 
 arch=$(uname -m)
@@ -8,10 +8,11 @@ other=$((3 - VM))
 # An image with this machine's bash and the shared C library.
 glibc=/srv/glibc
 cp -a /srv/busybox $glibc
-mkdir $glibc/lib
-cp -a /lib/*-linux-* $glibc/lib
-cp -a /lib64 $glibc
-cp /usr/bin/bash $glibc/bin
+for file in $(LD_TRACE_LOADED_OBJECTS=1 /bin/bash | grep -o '/[^ ]*'); do
+  mkdir -p "$glibc${file%/*}"
+  cp "$file" "$glibc$file"
+done
+cp /bin/bash $glibc/bin
 echo "$arch" >$glibc/www/arch
 
 cluster --wireguard userspace

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Cluster of one node with a network and a service of two tasks, whose names resolve.
-# shellcheck source=deploy/lab/guest/lab.sh
+# shellcheck source=tests/vm/lab.sh
 . /lab/lab.sh
 
 cluster

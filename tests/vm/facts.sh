@@ -1,6 +1,6 @@
 #!/bin/sh
 # Kernel features of the lab, each tested by using it.
-# shellcheck source=deploy/lab/guest/lab.sh
+# shellcheck source=tests/vm/lab.sh
 . /lab/lab.sh
 
 fact() { name=$1; shift; "$@" >/dev/null; echo "$name"; } # NAME COMMAND...

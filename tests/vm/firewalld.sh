@@ -1,6 +1,6 @@
 #!/bin/sh
 # Weft behind Debian's firewalld, with systemd and polkit. A network namespace is another machine, with a second node.
-# shellcheck source=deploy/lab/guest/lab.sh
+# shellcheck source=tests/vm/lab.sh
 . /lab/lab.sh
 
 other() { nsenter --net=/run/netns/other "$@"; }
@@ -19,10 +19,10 @@ ip address add 10.98.0.1/24 dev lan
 ip link set lan up
 other sh -c 'ip address add 10.98.0.2/24 dev eth0; ip link set eth0 up; ip link set lo up'
 echo hello >/srv/busybox/www/index.html
-other busybox httpd -p 7000 -h /srv/busybox/www 3<&- 4>&-
+other busybox httpd -p 7000 -h /srv/busybox/www
 
 daemon
-other weft daemon --state-dir /var/lib/second --run-dir /run/second --node-name second </dev/null >/var/log/second.log 2>&1 3<&- 4>&- &
+other weft daemon --state-dir /var/lib/second --run-dir /run/second --node-name second </dev/null >/var/log/second.log 2>&1 &
 wait_for 120 second info >/dev/null
 weft cluster init --advertise-addr 10.98.0.1 >/dev/null
 second cluster join --token "$(weft cluster join-token -q worker)" 10.98.0.1:2377

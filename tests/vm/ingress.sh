@@ -1,6 +1,6 @@
 #!/bin/sh
 # A service with a secret and a published port, on a distribution's kernel with cgroup v2 and its own WireGuard.
-# shellcheck source=deploy/lab/guest/lab.sh
+# shellcheck source=tests/vm/lab.sh
 . /lab/lab.sh
 
 cluster --wireguard kernel

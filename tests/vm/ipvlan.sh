@@ -1,7 +1,7 @@
 #!/bin/sh
 # Ipvlan networks on the network cards of two machines. Members have the MAC address of the card and reach each other on
 # one segment (l2) or by routes (l3).
-# shellcheck source=deploy/lab/guest/lab.sh
+# shellcheck source=tests/vm/lab.sh
 . /lab/lab.sh
 
 other=$((3 - VM))

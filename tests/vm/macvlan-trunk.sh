@@ -1,7 +1,7 @@
 #!/bin/sh
 # Macvlan networks on 802.1Q sub-interfaces of one card, on two machines. Members of one VLAN reach each other, VLANs
 # are isolated. Sub-interfaces created by Weft are deleted with their last user, those of the administrator remain.
-# shellcheck source=deploy/lab/guest/lab.sh
+# shellcheck source=tests/vm/lab.sh
 . /lab/lab.sh
 
 other=$((3 - VM))

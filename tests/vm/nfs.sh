@@ -1,6 +1,6 @@
 #!/bin/sh
 # A volume on the kernel's NFS server.
-# shellcheck source=deploy/lab/guest/lab.sh
+# shellcheck source=tests/vm/lab.sh
 . /lab/lab.sh
 
 mkdir /export

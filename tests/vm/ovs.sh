@@ -1,7 +1,7 @@
 #!/bin/sh
 # Networks on Open vSwitch with its kernel module: on a bridge of the administrator, which remains, and on one that Weft
 # creates and deletes with its network. Manually deleted ports are restored.
-# shellcheck source=deploy/lab/guest/lab.sh
+# shellcheck source=tests/vm/lab.sh
 . /lab/lab.sh
 
 member() { # NAME NETWORK IP

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Installation, upgrade, reboot, removal and purge of the Debian package.
-# shellcheck source=deploy/lab/guest/lab.sh
+# shellcheck source=tests/vm/lab.sh
 . /lab/lab.sh
 
 package=/lab/weft.deb
@@ -34,7 +34,8 @@ nft() { /lab/hidden/nft "$@"; }
 
 # This script starts before the boot is complete, which takes minutes on a busy host.
 systemctl is-system-running --wait >/dev/null || systemctl --failed
-if [ "$BOOT" = 1 ]; then
+# The test restarts the machine after this part, and runs the script again.
+if [ ! -e /root/before ]; then
   host >/root/before
   echo hello >/srv/busybox/www/index.html
   install_package
@@ -65,8 +66,7 @@ if [ "$BOOT" = 1 ]; then
   same
   echo "a container keeps running during an upgrade"
   weft run -d --name tidy --stop-signal USR1 "$image" sh -c 'trap "exit 42" USR1; sleep 1000 & wait'
-  systemctl reboot
-  exec sleep 1000
+  exit
 fi
 
 wait_for 60 weft info >/dev/null || { journalctl --boot --unit weft --no-pager; exit 1; }

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Two machines on a real network, with a task on each. The tasks ping each other by name.
-# shellcheck source=deploy/lab/guest/lab.sh
+# shellcheck source=tests/vm/lab.sh
 . /lab/lab.sh
 
 cluster

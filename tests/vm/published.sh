@@ -1,7 +1,7 @@
 #!/bin/sh
 # A container is reached by its published port from another machine and sees that machine's address. The kernel has the
 # nftables of a distribution.
-# shellcheck source=deploy/lab/guest/lab.sh
+# shellcheck source=tests/vm/lab.sh
 . /lab/lab.sh
 
 cluster

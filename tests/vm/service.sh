@@ -1,6 +1,6 @@
 #!/bin/sh
 # A service manager restarts the daemon several times in the same cgroup, as systemd does.
-# shellcheck source=deploy/lab/guest/lab.sh
+# shellcheck source=tests/vm/lab.sh
 . /lab/lab.sh
 
 unit=/sys/fs/cgroup/system.slice/weft.service
@@ -11,7 +11,7 @@ done
 
 # The kernel does not allow processes in a cgroup whose children have controllers.
 start() {
-  sh -c 'echo $$ >"$0/cgroup.procs" && exec weft daemon' "$unit" </dev/null >>/var/log/weft.log 2>&1 3<&- 4>&- &
+  sh -c 'echo $$ >"$0/cgroup.procs" && exec weft daemon' "$unit" </dev/null >>/var/log/weft.log 2>&1 &
   daemon_pid=$!
   wait_for 120 weft info >/dev/null
 }

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Encrypted network of two machines with WireGuard in the kernel: names, transfers in both directions, a key rotation,
 # and a crash of the daemon.
-# shellcheck source=deploy/lab/guest/lab.sh
+# shellcheck source=tests/vm/lab.sh
 . /lab/lab.sh
 # shellcheck source=tests/vm/wireguard.sh
 . /lab/wireguard.sh

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Encrypted network of a machine with the kernel's WireGuard and one that uses the userspace process; then with a link
 # that delays, drops, reorders and duplicates packets.
-# shellcheck source=deploy/lab/guest/lab.sh
+# shellcheck source=tests/vm/lab.sh
 . /lab/lab.sh
 # shellcheck source=tests/vm/wireguard.sh
 . /lab/wireguard.sh

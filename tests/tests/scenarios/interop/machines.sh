@@ -4,7 +4,7 @@
 source "$(dirname "$0")/common.sh"
 
 shop
-tree=$(echo "$(dirname "$0")"/../../../../target/lab/linux-image-*)
+tree=$(dirname "$0")/../../../../target/interop-kernel
 kernel=$(realpath "$tree"/boot/vmlinuz-*)
 mkdir -p guest/{bin,etc,www}
 cp /bin/busybox guest/bin/

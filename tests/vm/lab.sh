@@ -7,8 +7,6 @@ set -eu
 # shellcheck disable=SC2034 # for the scripts that source this file
 image=rootfs:/srv/busybox
 
-say() { printf '\n== %s\n' "$*"; }
-
 # Prints a command and runs it.
 show() { printf '\n# %s\n' "$*"; sh -c "$*"; }
 
@@ -43,7 +41,7 @@ meet() { # KEY
 
 # Starts the daemon and waits until it responds.
 daemon() { # [OPTION...]
-  weft daemon --log-level info "$@" </dev/null >>/var/log/weft.log 2>&1 3<&- 4>&- &
+  weft daemon --log-level info "$@" </dev/null >>/var/log/weft.log 2>&1 &
   daemon_pid=$!
   wait_for 120 weft info >/dev/null
 }
@@ -76,14 +74,16 @@ only_container() {
   [ $# = 1 ] && echo "$1"
 }
 
-# Starts Open vSwitch. The lab must run with --ovs.
+# Starts Open vSwitch. The VM needs the package openvswitch-switch.
 open_vswitch() {
+  # The package is only unpacked, so its alternatives have no links.
+  PATH=$PATH:/usr/lib/openvswitch-switch
   # In the first 10 seconds after a boot, version 3.1 counts no processors, and its first bridge never gets packets.
   wait_for 20 grep -q '^[0-9][0-9]' /proc/uptime >/dev/null
   mkdir -p /etc/openvswitch /var/run/openvswitch /var/log/openvswitch
   ovsdb-tool create /etc/openvswitch/conf.db /usr/share/openvswitch/vswitch.ovsschema
-  ovsdb-server --remote=punix:/var/run/openvswitch/db.sock --pidfile --detach --log-file -vconsole:emer 3<&- 4>&-
+  ovsdb-server --remote=punix:/var/run/openvswitch/db.sock --pidfile --detach --log-file -vconsole:emer
   ovs-vsctl --no-wait init
-  ovs-vswitchd --pidfile --detach --log-file -vconsole:emer 3<&- 4>&-
+  ovs-vswitchd --pidfile --detach --log-file -vconsole:emer
   wait_for 120 ovs-vsctl get Open_vSwitch . datapath_types >/dev/null
 }
