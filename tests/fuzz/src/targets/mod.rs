@@ -10,6 +10,7 @@ mod command_line;
 mod dns;
 mod image;
 mod kernel;
+mod lab;
 mod node;
 pub mod state;
 mod wire;
@@ -46,6 +47,7 @@ pub const ALL: &[(&str, Target)] = &[
     ("shim", node::shim),
     ("values", command_line::values),
     ("weft_toml", command_line::weft_toml),
+    ("lab_file", lab::file),
     ("template", command_line::template),
 ];
 
