@@ -261,6 +261,11 @@ fn wireguard(flag: Option<WireguardKind>, key: Option<&str>) -> anyhow::Result<W
     Ok(WireguardConfig { engine, lanes: lanes.transpose()? })
 }
 
+/// Checks flags like [`Settings::new`] without a configuration file, and creates nothing.
+pub fn check_flags(args: DaemonArgs) -> anyhow::Result<()> {
+    Settings::merge(args, parse("")?).map(drop)
+}
+
 /// Checks a configuration file like [`Settings::new`], and returns its network defaults.
 pub fn check_text(text: &str) -> anyhow::Result<NetworkDefaults> {
     let file = parse(text)?;

@@ -68,11 +68,18 @@ fn wait_until_ready(lab: &Lab, founder: &Node<'_>) -> Result {
 
 /// Must follow the joins: a cluster that uses faults accepts no node of an older release.
 fn allow_faults(lab: &Lab, founder: &Node<'_>) -> Result<Vec<String>> {
-    match founder.weft(&["cluster", "update", "--allow-faults"]) {
+    let allowed = founder.weft(&["cluster", "update", "--allow-faults"]).and_then(|_| {
+        // A manager of an older release ignores the request.
+        match founder.weft(&["cluster", "inspect", "--format", "{{.Spec.AllowFaults}}"]) {
+            Ok(text) if text == "true" => Ok(()),
+            _ => Err(Error::new("cluster", "the leader's release has none")),
+        }
+    });
+    match allowed {
         Err(error) if lab.plan.members().any(|node| node.program.is_some()) => {
             Ok(vec![format!("faults stay off: {}", error.why)])
         }
-        other => other.map(|_| Vec::new()),
+        other => other.map(|()| Vec::new()),
     }
 }
 

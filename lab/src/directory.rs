@@ -113,27 +113,34 @@ impl Directory {
     }
 
     /// Chooses the lab's cgroups and records them, without creating them.
-    pub fn mark(&self, name: &str) -> Result<Cgroups> {
-        // Labs in different parents may have the same name.
-        let own = self.file.metadata().about(self.path.display())?;
-        let name = format!("{CGROUP_PREFIX}{name}-{:x}-{:x}", own.dev(), own.ino());
-        let cgroups = Cgroups::planned(&name);
+    pub fn mark(&self) -> Result<Cgroups> {
+        let cgroups = self.planned_cgroups()?;
         let lines = Vec::from_iter(cgroups.dirs().iter().map(|dir| dir.display().to_string()));
         fs::write(self.path.join(MARK), lines.join("\n")).about(self.path.display())?;
         Ok(cgroups)
     }
 
+    /// No other lab has the same inode while this one is open, even if it has the same name.
+    fn planned_cgroups(&self) -> Result<Cgroups> {
+        let own = self.file.metadata().about(self.path.display())?;
+        let name = self.path.file_name().unwrap_or_default().display();
+        Ok(Cgroups::planned(&format!("{CGROUP_PREFIX}{name}-{:x}-{:x}", own.dev(), own.ino())))
+    }
+
     pub(crate) fn cgroups(&self) -> Cgroups {
         let text = fs::read_to_string(self.path.join(MARK)).unwrap_or_default();
         // A damaged line must not name a cgroup with other processes.
-        let is_ours = |line: &&str| line.rsplit('/').next().is_some_and(is_cgroup_of_a_lab);
+        let is_ours = |line: &&str| {
+            line.rsplit('/').next().is_some_and(|name| name.starts_with(CGROUP_PREFIX))
+        };
         Cgroups::found(text.lines().filter(is_ours).map(PathBuf::from).collect())
     }
 
     /// Ends all processes of the lab and removes its files, after other commands have finished.
     pub fn remove(&self) -> Result {
         if !self.lock()? {
-            return Ok(());
+            // A test may have deleted its temporary directory, with the lab in it.
+            return self.planned_cgroups()?.remove();
         }
         let cgroups = self.cgroups();
         if cgroups.processes().contains(&std::process::id().cast_signed()) {
@@ -174,8 +181,4 @@ impl Directory {
         }
         fs::remove_dir(&self.path)
     }
-}
-
-fn is_cgroup_of_a_lab(name: &str) -> bool {
-    name.starts_with(CGROUP_PREFIX)
 }

@@ -64,8 +64,8 @@ pub struct Stack {
 
 #[derive(Debug)]
 pub enum Unchecked {
-    /// A flag of a command such as `cluster init`.
-    Flag { command: &'static str, flag: String, place: Node },
+    /// The flags of a command such as `cluster init`, with their places.
+    Flags { command: &'static str, flags: Vec<(String, Node)> },
     /// An entry of [`Images::names`].
     Image(Node),
 }
@@ -148,13 +148,11 @@ fn flags(
         if own.contains(&name.as_str()) {
             return Err(values.diagnostic("the lab sets this itself").hint("remove the key"));
         }
-        for place in values.items() {
-            let flag = format!("--{name}={}", place.text());
-            unchecked.push(Unchecked::Flag { command, flag: flag.clone(), place: place.clone() });
-            all.push(flag);
-        }
+        all.extend(values.items().iter().map(|it| (format!("--{name}={}", it.text()), it.clone())));
     }
-    Ok(all)
+    let texts = all.iter().map(|(flag, _)| flag.clone()).collect();
+    unchecked.extend((!all.is_empty()).then_some(Unchecked::Flags { command, flags: all }));
+    Ok(texts)
 }
 
 fn images(root: &Node, directory: &Path, unchecked: &mut Vec<Unchecked>) -> Result<Images> {

@@ -36,7 +36,7 @@ impl Lab {
         let plan = with_vms(file, &helper)?;
         let directory = claim(name)?;
         let guardian = Guardian::start(&helper, &directory)?;
-        let cgroups = directory.mark(name)?;
+        let cgroups = directory.mark()?;
         let lab = Self { name: name.to_owned(), plan, directory, cgroups, helper };
         match build(&lab, file) {
             Ok(warnings) => Ok(Started { lab, guardian, warnings }),

@@ -64,9 +64,7 @@ impl Lab {
             .keep();
         let directory = Directory::open(dir.clone()).ok().flatten().expect("an empty directory");
         let guardian = Some(Guardian::start(&helper(), &directory).expect("the helper is built"));
-        let own = dir.file_name().expect("the directory has a name").to_string_lossy();
-        let cgroups =
-            directory.mark(&own).and_then(Cgroups::create).expect("the tests run as root");
+        let cgroups = directory.mark().and_then(Cgroups::create).expect("the tests run as root");
         let switch = Namespaces::new("switch", &dir, cgroups.child("switch"));
         switch::create(&switch).expect("the switch can be created");
         let hosts = (1..=count).map(|n| Host::new(n, &dir, &switch, &cgroups)).collect();

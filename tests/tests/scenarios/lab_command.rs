@@ -136,7 +136,7 @@ stacks: {shop: shop.yml}",
     assert_eq!(up.ok(), format!("4 nodes are ready, and shop runs. Context {name:?} is saved."));
     let cluster = |line: &str| user.weft(&format!("--context {name} {line}"));
     assert_eq!(cluster("node ls --format {{.Hostname}}").ok(), "n1\nn2\npi");
-    cluster("fault add --from node=n1 --to node=n2 --delay 1ms --for 1s").ok();
+    assert_eq!(cluster("cluster inspect --format {{.Spec.AllowFaults}}").ok(), "true");
     user.weft("lab up").refused(1, &["no.sock", "shop/web:1", "lab.yml:12"]);
     // From here on, the lab does not depend on its file.
     user.write("lab.yml", "nodes: [");
@@ -226,6 +226,10 @@ fn killed_and_failed_commands_leave_nothing() {
     signal(&run, Signal::SIGTERM);
     assert_eq!((run.wait().expect("a child").code(), user.nothing_is_left()), (Some(9), Ok(())));
     let mut run = user.spawn(waiting);
+    fs::rename(&dir, user.home.path().join("deleted")).expect("the lab's directory exists");
+    run.kill().and_then(|()| run.wait()).expect("a child");
+    eventually("a lab without its directory ends too", TIMEOUT, || user.nothing_is_left());
+    let mut run = user.spawn(waiting);
     run.kill().and_then(|()| run.wait()).expect("a child");
     eventually("the lab ends with a killed run", TIMEOUT, || user.nothing_is_left());
 
@@ -242,6 +246,10 @@ fn labs_leave_each_other_and_the_users_files_alone() {
     user.write("bad.yml", "services:\n  web:\n    imgae: x");
     for (file, words) in [
         ("nodes:\n  n1: {daemon: {colour: red}}", ["wrong.yml:2", "--colour"]),
+        (
+            "nodes:\n  n1:\n    daemon:\n      dns: 192.0.2.1\n      image-gc-threshold: 200",
+            ["wrong.yml:5", "200"],
+        ),
         ("nodes: {n1: {}}\ncluster: {cert-expiry: soon}", ["wrong.yml:2", "soon"]),
         ("nodes: {n1: {}}\nstacks: {shop: bad.yml}", ["bad.yml:3", "did you mean `image`"]),
         ("nodes: {n1: {}}\nimages: [alpine]", ["wrong.yml:2", "weft pull alpine"]),

@@ -4,7 +4,7 @@ use std::{ffi::OsString, path::Path};
 
 use weft_cli::{
     args::{
-        Command,
+        Cli, Command,
         stack::{StackCommand, StackFiles},
     },
     commands::{
@@ -16,6 +16,7 @@ use weft_cli::{
     process::block_on,
 };
 use weft_compose::Node;
+use weft_daemon::settings::check_flags;
 use weft_lab::{
     Helper,
     file::{self, Images, LabFile, Stack, Unchecked},
@@ -33,11 +34,7 @@ pub(super) fn all(path: &Path) -> Result<LabFile> {
     let helper = Helper::own().map_err(failed)?;
     for part in &file.unchecked {
         match part {
-            Unchecked::Flag { command, flag, place } => {
-                let hint = format!("the keys are the flags of `weft {command}`");
-                let words = command.split(' ').chain([flag.as_str()]);
-                parsed(words.map(Into::into), place).map_err(|error| error.or_hint(hint))?;
-            }
+            Unchecked::Flags { command, flags } => command_line(command, flags)?,
             Unchecked::Image(place) => stored(&helper, place.text(), place)?,
         }
     }
@@ -54,22 +51,36 @@ fn files(path: &Path) -> StackFiles {
     StackFiles { compose_file: vec![path.to_owned()], ..StackFiles::default() }
 }
 
-/// Parses a command line, and moves its error to a place in the file.
-fn parsed(words: impl IntoIterator<Item = OsString>, place: &Node) -> Result<Command> {
-    let argv = Vec::from_iter([OsString::from("weft")].into_iter().chain(words));
-    let why = match parse::read(&argv, weft_daemon::args::add_to) {
-        Ok(cli) => return Ok(cli.command),
-        Err(ParseError::Clap(command, error)) => parse::usage_message(&command, &error),
-        Err(ParseError::Unsupported(error)) => error.to_string(),
+/// Checks flags together, because one may need another, and reports the one that is to blame.
+fn command_line(command: &str, flags: &[(String, Node)]) -> Result {
+    let mistake = |flags: &[(String, Node)]| {
+        let words = command.split(' ').chain(flags.iter().map(|(flag, _)| flag.as_str()));
+        let settings = |cli: Cli| crate::daemon::args(&cli).map_or(Ok(()), check_flags);
+        let checked = parsed(words.map(Into::into));
+        checked.and_then(|cli| settings(cli).map_err(|error| format!("{error:#}"))).err()
     };
-    let why = why.lines().next().unwrap_or_default().trim_start_matches("error: ");
-    Err(place.diagnostic(why).into())
+    let Some(why) = mistake(flags) else { return Ok(()) };
+    let count = (1..flags.len()).find(|count| mistake(&flags[..*count]).as_ref() == Some(&why));
+    let (_, place) = &flags[count.unwrap_or(flags.len()) - 1];
+    Err(place.diagnostic(why).hint(format!("the keys are the flags of `weft {command}`")).into())
+}
+
+fn parsed(words: impl IntoIterator<Item = OsString>) -> Result<Cli, String> {
+    let argv = Vec::from_iter([OsString::from("weft")].into_iter().chain(words));
+    parse::read(&argv, weft_daemon::args::add_to).map_err(|error| {
+        let why = match error {
+            ParseError::Clap(command, error) => parse::usage_message(&command, &error),
+            ParseError::Unsupported(error) => error.to_string(),
+        };
+        why.lines().next().unwrap_or_default().trim_start_matches("error: ").to_owned()
+    })
 }
 
 /// Checks a stack file as its deployment would, and adds its images.
 fn stack(helper: &Helper, stack: &Stack, images: &mut Images) -> Result {
     let words = ["stack", "deploy", &stack.name, "--compose-file"].map(OsString::from);
-    let command = parsed(words.into_iter().chain([stack.file.clone().into()]), &stack.place)?;
+    let cli = parsed(words.into_iter().chain([stack.file.clone().into()]));
+    let command = cli.map_err(|why| stack.place.diagnostic(why))?.command;
     let Command::Stack(StackCommand::Deploy(args)) = command else { return Ok(()) };
     // The deployment prints the warnings.
     let deployment = files::read_deployment(&args, &mut Vec::new())?;
