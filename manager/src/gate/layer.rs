@@ -438,11 +438,11 @@ fn with_some_reason(mut response: Response<Body>) -> Response<Body> {
     let status = Status::from_header_map(response.headers());
     let bare = |status: &Status| status.code() != Code::Ok && status.details().is_empty();
     if let Some(status) = status.filter(bare) {
-        let code = status.code();
-        let explained = details::with_default_reason(Status::new(code, ""));
-        let short = hinted(code, status.message(), None);
-        for (status, header) in [(explained, details::HEADER), (short, "grpc-message")] {
-            if let Some(value) = status.into_http::<Body>().headers().get(header) {
+        // Libraries refuse details whose copy of the message differs.
+        let explained = details::with_default_reason(hinted(status.code(), status.message(), None));
+        let explained = explained.into_http::<Body>();
+        for header in [details::HEADER, "grpc-message"] {
+            if let Some(value) = explained.headers().get(header) {
                 response.headers_mut().insert(header, value.clone());
             }
         }
@@ -470,4 +470,18 @@ fn is_replaying(manager: &Manager) -> bool {
     let status = manager.store().status();
     let mut members = status.voters.iter().chain(&status.learners);
     !members.any(|member| member.incarnation == status.boot.incarnation)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn default_details_repeat_the_message() {
+        let explained = with_some_reason(Status::unavailable("no way through").into_http());
+        let status = Status::from_header_map(explained.headers()).expect("an error");
+        assert_eq!(details::sent(&status).reason, "UNAVAILABLE");
+        assert_eq!(status.message(), "no way through");
+        assert!(String::from_utf8_lossy(status.details()).contains("no way through"));
+    }
 }
