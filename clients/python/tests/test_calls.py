@@ -10,7 +10,6 @@ import grpc
 import pytest
 from google.protobuf.any_pb2 import Any as Packed
 from google.rpc import error_details_pb2, status_pb2  # type: ignore[import-untyped]
-from grpc_status import rpc_status
 
 import weft
 from weft import errors, faults
@@ -25,8 +24,9 @@ LOST, UNKNOWN, NO_QUORUM = ((Code.UNAVAILABLE, reason) for reason in ("UNAVAILAB
 def refuse(context: grpc.ServicerContext, refusal: Refusal) -> None:
     detail = Packed()
     detail.Pack(error_details_pb2.ErrorInfo(reason=refusal[1], domain="weft"))
-    status = status_pb2.Status(code=refusal[0].value[0], message="refused", details=[detail])
-    context.abort_with_status(rpc_status.to_status(status))
+    status = status_pb2.Status(code=refusal[0].value[0], details=[detail])
+    context.set_trailing_metadata((("grpc-status-details-bin", status.SerializeToString()),))
+    context.abort(refusal[0], "refused")
 
 
 class Script:

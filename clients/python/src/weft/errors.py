@@ -10,8 +10,7 @@ from collections.abc import Mapping
 from typing import ClassVar, cast
 
 import grpc
-from google.rpc import error_details_pb2  # type: ignore[import-untyped]
-from grpc_status import rpc_status
+from google.rpc import error_details_pb2, status_pb2  # type: ignore[import-untyped]
 
 
 class Error(Exception):
@@ -72,12 +71,12 @@ def from_rpc(failure: grpc.RpcError, request_id: str = "") -> CallError:
     """Converts an error of a generated stub."""
     call = cast(grpc.Call, failure)
     info, bad = error_details_pb2.ErrorInfo(reason=call.code().name), error_details_pb2.BadRequest()
-    status = rpc_status.from_call(call)
-    for detail in status.details if status else ():
+    trailers = {key: value for key, value in call.trailing_metadata() or () if isinstance(value, bytes)}
+    # grpc_status would refuse the details of 0.2.0, which may lack their copy of the message.
+    for detail in status_pb2.Status.FromString(trailers.get("grpc-status-details-bin", b"")).details:
         for known in (info, bad):
             detail.Unpack(known)
-    hints = (value for key, value in call.trailing_metadata() or () if key == "weft-hint-bin")
-    hint = cast(bytes, next(hints, b"")).decode(errors="replace")
+    hint = trailers.get("weft-hint-bin", b"").decode(errors="replace")
     # A later release may have more reasons.
     kind = CallError.by_reason.get(info.reason) or CallError.by_reason[call.code().name]
     error = kind(call.details() or info.reason, hint)
