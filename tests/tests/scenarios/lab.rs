@@ -32,7 +32,10 @@ fn hosts_reach_each_other_until_they_are_disconnected() {
     assert_ne!(lab.outside("busybox ping -c1 -W1 10.99.0.2").code, 0);
     lab.heal();
     passes(1, 2);
-    assert_eq!(lab.outside("busybox ping -c1 -W1 10.99.0.2").code, 0);
+    // The switch repeats its lost ARP request only after a second.
+    eventually("the switch reaches the host", PATIENCE, || {
+        lab.outside("busybox ping -c1 -W1 10.99.0.2").text()
+    });
     // Only the replies are dropped.
     lab.cut_one_way(2, 1);
     lost(1, 2);

@@ -137,7 +137,7 @@ stacks: {shop: shop.yml}",
     let cluster = |line: &str| user.weft(&format!("--context {name} {line}"));
     assert_eq!(cluster("node ls --format {{.Hostname}}").ok(), "n1\nn2\npi");
     assert_eq!(cluster("cluster inspect --format {{.Spec.AllowFaults}}").ok(), "true");
-    user.weft("lab up").refused(1, &["no.sock", "shop/web:1", "lab.yml:12"]);
+    user.weft("lab up").refused(1, &["no.sock", "shop/web:1", "lab.yml:11"]);
     // From here on, the lab does not depend on its file.
     user.write("lab.yml", "nodes: [");
 

@@ -29,6 +29,9 @@ fn sources(dir: &Path, found: &mut Vec<(String, String)>) {
 /// Returns the first of `words` that `command` lacks. Free text may follow a command.
 fn unknown<'a>(command: &clap::Command, words: &[&'a str]) -> Option<&'a str> {
     let (word, rest) = words.split_first()?;
+    if *word == "--" {
+        return None;
+    }
     if let Some(long) = word.strip_prefix("--") {
         let long = long.split(['=', '|']).next()?;
         let is_named = |flag: &&clap::Arg| {
