@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, UNIX_EPOCH};
 
-use futures::Stream;
+use futures::{Stream, StreamExt as _, stream::BoxStream};
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
@@ -28,11 +28,12 @@ use super::backoff::AcceptBackoff;
 use super::budget::{AuthLevel, Budget, Permit, Shares};
 use super::config::server_config;
 use super::connection::Connection;
+use super::detour::Pipe;
 use super::live::LiveIdentity;
 use super::peer::{Peer, PeerError};
 use super::registry::Registry;
 use super::roots::Signer;
-use super::{ALPN_H2, registry::ConnectionInfo};
+use super::{purpose::Purpose, registry::ConnectionInfo};
 
 /// Number of established connections that may wait for the server.
 const READY_CONNECTIONS: usize = 64;
@@ -44,7 +45,7 @@ pub struct AcceptLimits {
     pub handshake: Duration,
     /// Maximum numbers of connections.
     pub shares: Shares,
-    /// Timeout for the first bytes of HTTP/2 after the handshake.
+    /// Timeout for the first bytes after the handshake.
     pub prologue: Duration,
     /// Maximum lifetime of a connection without a certificate: joining and renewing take one short
     /// call.
@@ -83,6 +84,15 @@ impl Listener for TcpListener {
             debug!(%remote, %error, "failed to set TCP_NODELAY");
         }
         Ok((stream, remote))
+    }
+}
+
+/// Connections from several sources.
+impl Listener for BoxStream<'static, io::Result<(Pipe, SocketAddr)>> {
+    type Io = Pipe;
+
+    async fn accept(&mut self) -> io::Result<(Pipe, SocketAddr)> {
+        self.next().await.unwrap_or_else(|| Err(io::ErrorKind::NotConnected.into()))
     }
 }
 
@@ -148,7 +158,7 @@ enum RejectReason {
     Slow(Duration),
     #[error("handshake failed")]
     Handshake(#[from] io::Error),
-    #[error("client did not choose HTTP/2 by ALPN")]
+    #[error("client did not choose a protocol by ALPN")]
     Protocol,
     #[error("certificate has no usable subject")]
     Subject(#[from] PeerError),
@@ -211,22 +221,21 @@ impl<Io: AsyncRead + AsyncWrite + Unpin + Send + 'static> AcceptorContext<Io> {
         let io = tokio::time::timeout(limits.handshake, self.acceptor.accept(io))
             .await
             .map_err(|_| RejectReason::Slow(limits.handshake))??;
+        let purpose = io.get_ref().1.alpn_protocol().and_then(Purpose::of);
+        let purpose = purpose.ok_or(RejectReason::Protocol)?;
         let (peer, signer) = self.verified_peer(&io)?;
         let level = if peer.is_some() { AuthLevel::Proven } else { AuthLevel::Anonymous };
-        let permit = permit.settle(level).ok_or(RejectReason::NoRoom(level))?;
+        let holder = peer.as_ref().map_or("", |peer| &peer.node_id);
+        let permit = permit.settle(level, holder).ok_or(RejectReason::NoRoom(level))?;
         let life = peer.as_ref().map_or(limits.anonymous, |peer| self.life_left(peer));
         let info = ConnectionInfo { peer, remote, signer };
         let registration = self.registry.register(info.clone());
-        Ok(Connection::new(io, info, limits.prologue, life, registration, permit))
+        Ok(Connection::new(io, info, purpose, limits.prologue, life, registration, permit))
     }
 
     /// Returns the subject and the signer of the verified client certificate, if there was one.
     fn verified_peer(&self, io: &TlsStream<Io>) -> Result<(Option<Peer>, Signer), RejectReason> {
-        let session = io.get_ref().1;
-        if session.alpn_protocol() != Some(ALPN_H2) {
-            return Err(RejectReason::Protocol);
-        }
-        match session.peer_certificates().and_then(<[_]>::split_first) {
+        match io.get_ref().1.peer_certificates().and_then(<[_]>::split_first) {
             Some((leaf, rest)) => {
                 Ok((Some(Peer::from_der(leaf)?), self.live.signer_of(leaf, rest)))
             }

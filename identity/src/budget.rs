@@ -3,7 +3,8 @@
 //!
 //! Connections are counted by authentication level. An unprivileged process on a node can open
 //! connections from the address of the node, and strangers can use many addresses; neither may lock
-//! out clients with a certificate.
+//! out clients with a certificate. Those are counted by their names, too, because all nodes of an
+//! office have one address.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -24,7 +25,7 @@ pub struct Budget {
 /// timeout, and the accept loop limits how many it starts.
 #[derive(Debug, Clone, Copy)]
 pub struct Shares {
-    /// Per source, in each authentication level.
+    /// Per source and name in the certificate, in each authentication level.
     pub per_source: usize,
     /// Total without a certificate.
     pub anonymous: usize,
@@ -47,7 +48,8 @@ struct Counts {
     by_key: BTreeMap<Key, usize>,
 }
 
-type Key = (AuthLevel, IpAddr);
+/// Level, source, and the name in the certificate, if there is one.
+type Key = (AuthLevel, IpAddr, String);
 
 /// Permission for one connection, returned when dropped.
 #[derive(Debug)]
@@ -63,8 +65,8 @@ impl Budget {
 
     /// Returns a permit for a handshake; `None` if the source has reached its limit.
     pub fn admit(&self, from: IpAddr) -> Option<Permit> {
-        let key = (AuthLevel::Handshaking, source(from));
-        self.lock().take(key, &self.shares).then(|| Permit { key, budget: self.clone() })
+        let key = (AuthLevel::Handshaking, source(from), String::new());
+        self.lock().take(&key, &self.shares).then(|| Permit { key, budget: self.clone() })
     }
 
     /// Ignores poisoning, because the counts are consistent after every statement.
@@ -76,14 +78,14 @@ impl Budget {
 impl Permit {
     /// Moves the connection to another authentication level; `None`, which closes it, if that has
     /// reached its limit.
-    pub fn settle(mut self, level: AuthLevel) -> Option<Self> {
-        let key = (level, self.key.1);
+    pub fn settle(mut self, level: AuthLevel, holder: &str) -> Option<Self> {
+        let key = (level, self.key.1, holder.to_owned());
         {
             let mut counts = self.budget.lock();
-            if !counts.take(key, &self.budget.shares) {
+            if !counts.take(&key, &self.budget.shares) {
                 return None;
             }
-            counts.release(self.key);
+            counts.release(&self.key);
         }
         self.key = key;
         Some(self)
@@ -92,31 +94,31 @@ impl Permit {
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        self.budget.lock().release(self.key);
+        self.budget.lock().release(&self.key);
     }
 }
 
 impl Counts {
-    fn take(&mut self, key: Key, shares: &Shares) -> bool {
+    fn take(&mut self, key: &Key, shares: &Shares) -> bool {
         let most = match key.0 {
             AuthLevel::Handshaking => usize::MAX,
             AuthLevel::Anonymous => shares.anonymous,
             AuthLevel::Proven => shares.proven,
         };
         let total = self.totals.entry(key.0).or_default();
-        let count = self.by_key.get(&key).copied().unwrap_or(0);
+        let count = self.by_key.get(key).copied().unwrap_or(0);
         if *total >= most || count >= shares.per_source {
             return false;
         }
         *total += 1;
-        self.by_key.insert(key, count + 1);
+        self.by_key.insert(key.clone(), count + 1);
         true
     }
 
     /// Removes a source with its last connection, so that the table is never larger than the number
     /// of connections.
-    fn release(&mut self, key: Key) {
-        if let Entry::Occupied(mut count) = self.by_key.entry(key) {
+    fn release(&mut self, key: &Key) {
+        if let Entry::Occupied(mut count) = self.by_key.entry(key.clone()) {
             *count.get_mut() -= 1;
             if *count.get() == 0 {
                 count.remove();
@@ -169,7 +171,7 @@ mod tests {
     fn anonymous_connections_do_not_lock_out_members() {
         let budget = budget(9, 2, 1);
         let settle = |host: u8, level| {
-            budget.admit(ip(&format!("10.0.0.{host}"))).and_then(|permit| permit.settle(level))
+            budget.admit(ip(&format!("10.0.0.{host}"))).and_then(|permit| permit.settle(level, ""))
         };
         let _strangers = [1, 2].map(|host| settle(host, AuthLevel::Anonymous).unwrap());
         assert!(settle(3, AuthLevel::Anonymous).is_none());
@@ -183,12 +185,20 @@ mod tests {
     fn authentication_levels_are_counted_separately() {
         let budget = budget(1, 9, 9);
         let admit = || budget.admit(ip("10.0.0.1"));
-        let _proven = admit().unwrap().settle(AuthLevel::Proven).unwrap();
-        let _anonymous = admit().unwrap().settle(AuthLevel::Anonymous).unwrap();
+        let _proven = admit().unwrap().settle(AuthLevel::Proven, "a").unwrap();
+        let _anonymous = admit().unwrap().settle(AuthLevel::Anonymous, "").unwrap();
         let handshake = admit().unwrap();
         assert!(admit().is_none());
-        assert!(handshake.settle(AuthLevel::Proven).is_none());
+        assert!(handshake.settle(AuthLevel::Proven, "a").is_none());
         assert!(admit().is_some(), "a refused connection gives back what it had");
+    }
+
+    #[test]
+    fn nodes_behind_one_address_have_a_share_each() {
+        let budget = budget(1, 9, 9);
+        let settle = |name| budget.admit(ip("10.0.0.1"))?.settle(AuthLevel::Proven, name);
+        let _held = ["a", "b", "c"].map(|name| settle(name).unwrap());
+        assert!(settle("b").is_none());
     }
 
     #[test]

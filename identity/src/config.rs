@@ -1,4 +1,4 @@
-//! TLS configurations of the cluster: only version 1.3, only HTTP/2, no resumption.
+//! TLS configurations of the cluster: only version 1.3, no resumption.
 //!
 //! Resumption is disabled on both sides because a resumed session keeps the certificate of the
 //! first handshake, so that a renewed, demoted or revoked identity would stay in use.
@@ -12,6 +12,7 @@ use rustls::{ClientConfig, ConfigBuilder, ServerConfig};
 
 use super::checked::{Checked, ServerCheck};
 use super::live::LiveIdentity;
+use super::purpose::Purpose;
 use super::verify::{ClientVerifier, own_managers};
 use super::{ALPN_H2, provider};
 
@@ -27,7 +28,7 @@ pub fn server_config(live: &LiveIdentity) -> Arc<ServerConfig> {
         .expect(RING_SPEAKS_TLS13)
         .with_client_cert_verifier(Arc::new(ClientVerifier(live.clone())))
         .with_cert_resolver(Arc::new(live.clone()));
-    config.alpn_protocols = vec![ALPN_H2.to_vec()];
+    config.alpn_protocols = Purpose::ALL.iter().map(|it| it.alpn().to_vec()).collect();
     config.send_tls13_tickets = 0;
     config.session_storage = Arc::new(NoServerSessionStorage {});
     Arc::new(config)

@@ -15,7 +15,7 @@ use tower::service_fn;
 use super::bootstrap::bootstrap_client_config;
 use super::config::{anonymous_client_config, client_config};
 use super::live::LiveIdentity;
-use super::private::dial_either;
+use super::private::dial_manager;
 use super::serve::{CONNECTION_WINDOW, STREAM_WINDOW};
 use super::token::JoinToken;
 use super::{
@@ -53,25 +53,27 @@ pub fn bootstrap_channel(token: &JoinToken, address: &HostPort) -> Channel {
 }
 
 /// With `live`, the channel also tries the private addresses that this member knows.
-pub(super) fn lazy(
+fn lazy(
     config: Arc<ClientConfig>,
     address: &HostPort,
     live: Option<&LiveIdentity>,
-    (interval, timeout): (Duration, Duration),
+    keepalive: (Duration, Duration),
 ) -> Channel {
     let (connector, address, live) = (TlsConnector::from(config), address.clone(), live.cloned());
+    endpoint(&address, keepalive).connect_with_connector_lazy(service_fn(move |_: Uri| {
+        let (connector, address, live) = (connector.clone(), address.clone(), live.clone());
+        async move { dial_manager(&connector, &address, live.as_ref()).await.map(TokioIo::new) }
+    }))
+}
+
+pub(super) fn endpoint(address: &HostPort, (interval, timeout): (Duration, Duration)) -> Endpoint {
     // The scheme is `http`, because tonic would otherwise look for its own TLS configuration.
-    let uri = format!("http://{address}");
-    let endpoint = Endpoint::from_shared(uri)
+    let endpoint = Endpoint::from_shared(format!("http://{address}"))
         .expect("HostPort admits only characters that a URI authority has");
-    let endpoint = with_windows(endpoint)
+    with_windows(endpoint)
         .http2_keep_alive_interval(interval)
         .keep_alive_timeout(timeout)
-        .keep_alive_while_idle(true);
-    endpoint.connect_with_connector_lazy(service_fn(move |_: Uri| {
-        let (connector, address, live) = (connector.clone(), address.clone(), live.clone());
-        async move { dial_either(&connector, &address, live.as_ref()).await.map(TokioIo::new) }
-    }))
+        .keep_alive_while_idle(true)
 }
 
 /// Applies the settings of every channel.

@@ -11,12 +11,13 @@ use tokio_rustls::server::TlsStream;
 use tonic::transport::server::Connected;
 
 use super::peer::Peer;
+use super::purpose::Purpose;
 use super::registry::Registration;
 use super::{budget::Permit, registry::ConnectionInfo};
 
 /// Number of bytes that show that a client speaks HTTP/2: the preface and the header of its
 /// SETTINGS frame (RFC 9113 sections 3.4 and 4.1). From then on, HTTP/2 keep-alive monitors the
-/// connection.
+/// connection. The other protocols of the port begin with at least as many.
 const PROLOGUE_BYTES: usize = 24 + 9;
 
 /// Returns the verified sender of a request, if it came over TLS with a certificate.
@@ -30,6 +31,7 @@ pub fn peer_of<T>(request: &tonic::Request<T>) -> Option<&Peer> {
 pub struct Connection<Io> {
     io: TlsStream<Io>,
     info: ConnectionInfo,
+    purpose: Purpose,
     registration: Registration,
     prologue: Option<Prologue>,
     end: Pin<Box<Sleep>>,
@@ -49,6 +51,7 @@ impl<Io> Connection<Io> {
     pub(super) fn new(
         io: TlsStream<Io>,
         info: ConnectionInfo,
+        purpose: Purpose,
         prologue: Duration,
         life: Duration,
         registration: Registration,
@@ -57,7 +60,15 @@ impl<Io> Connection<Io> {
         let after = |wait| Box::pin(tokio::time::sleep(wait));
         let prologue = Some(Prologue { missing: PROLOGUE_BYTES, deadline: after(prologue) });
         let end = after(life);
-        Self { io, info, registration, prologue, end, _permit: permit }
+        Self { io, info, purpose, registration, prologue, end, _permit: permit }
+    }
+
+    pub fn info(&self) -> &ConnectionInfo {
+        &self.info
+    }
+
+    pub fn purpose(&self) -> Purpose {
+        self.purpose
     }
 
     /// Completes with the reason when the connection must be closed. Checked on reads, because the

@@ -8,6 +8,7 @@ use rustls::pki_types::ServerName;
 use rustls::{CertificateError, OtherError};
 use thiserror::Error;
 use time::OffsetDateTime;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
@@ -68,19 +69,22 @@ pub(super) async fn dial(
     let attempt = async {
         let tcp = |source| ConnectError::Tcp { address: address.clone(), source };
         let stream = connect_any(address).await.map_err(tcp)?;
-        // Small requests must not wait for the delayed acknowledgement of the other side.
-        stream.set_nodelay(true).map_err(tcp)?;
-        // Managers are identified by their role, not by their address: addresses change, and are
-        // not in certificates.
-        let name =
-            ServerName::try_from(Role::Manager.name()).expect("the role is a valid DNS name");
-        connector
-            .connect(name, stream)
-            .await
-            .map_err(|error| handshake_failed(address.clone(), error))
+        handshake(connector, address, stream).await
     };
     let timed_out = |_| Err(ConnectError::Timeout { address: address.clone() });
     tokio::time::timeout(CONNECT_TIMEOUT, attempt).await.unwrap_or_else(timed_out)
+}
+
+/// Starts TLS on a stream that leads to `address`.
+pub(super) async fn handshake<Io: AsyncRead + AsyncWrite + Unpin>(
+    connector: &TlsConnector,
+    address: &HostPort,
+    stream: Io,
+) -> Result<TlsStream<Io>, ConnectError> {
+    // Managers are identified by their role, not by their address: addresses change, and are not in
+    // certificates.
+    let name = ServerName::try_from(Role::Manager.name()).expect("the role is a valid DNS name");
+    connector.connect(name, stream).await.map_err(|error| handshake_failed(address.clone(), error))
 }
 
 /// Tries every address of a name in turn, each with its share of the time, so that one that drops
@@ -92,7 +96,7 @@ async fn connect_any(address: &HostPort) -> io::Result<TcpStream> {
     // One share is left for TLS. At most MAX_ADDRESSES are tried, so the count fits.
     let part = CONNECT_TIMEOUT / (found.len() as u32 + 1);
     for socket in &found {
-        match tokio::time::timeout(part, connect(*socket)).await {
+        match tokio::time::timeout(part, connect_tcp(*socket)).await {
             Ok(Ok(stream)) => return Ok(stream),
             Ok(Err(error)) => last = error,
             Err(_) => last = io::ErrorKind::TimedOut.into(),
@@ -102,9 +106,12 @@ async fn connect_any(address: &HostPort) -> io::Result<TcpStream> {
     Err(last)
 }
 
-async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
+/// Opens a TCP connection for the cluster's protocols.
+pub async fn connect_tcp(address: SocketAddr) -> io::Result<TcpStream> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     limit_segments(&socket)?;
+    // Small requests must not wait for the delayed acknowledgement of the other side.
+    socket.set_nodelay(true)?;
     socket.connect(address).await
 }
 

@@ -10,7 +10,7 @@
 //! continue.
 //!
 //! Reading order: [`token`], [`peer`], [`identity`], [`store`], [`live`], [`config`], [`accept`],
-//! [`connect`].
+//! [`connect`], [`purpose`], [`detour`].
 
 #![forbid(unsafe_code)]
 
@@ -25,6 +25,7 @@ mod checked;
 pub mod config;
 pub mod connect;
 pub mod connection;
+pub mod detour;
 mod dial;
 pub mod identity;
 pub mod live;
@@ -33,6 +34,8 @@ mod pasted;
 pub mod peer;
 pub mod pem;
 mod private;
+pub mod purpose;
+mod race;
 pub mod registry;
 pub mod renewal;
 pub mod request;
@@ -61,12 +64,16 @@ pub use bootstrap::bootstrap_client_config;
 pub use config::{anonymous_client_config, client_config, server_config};
 pub use connect::{anonymous_channel, bootstrap_channel, channel, session_channel};
 pub use connection::{Connection, peer_of};
-pub use dial::{ConnectError, connect_error, is_clock_error, is_other_root, limit_segments};
+pub use detour::{Detours, Opening, Pipe};
+pub use dial::{
+    ConnectError, connect_error, connect_tcp, is_clock_error, is_other_root, limit_segments,
+};
 pub use identity::{Identity, IdentityError};
 pub use live::{LiveIdentity, PrivatePaths};
-pub use member::{member_channel, member_client_config};
+pub use member::{member_channel, member_channel_with, member_client_config};
 pub use peer::{Peer, PeerError, Role};
 pub use private::answers;
+pub use purpose::{Purpose, connect_for};
 pub use registry::{ConnectionInfo, Registry};
 pub use renewal::renew_at;
 pub use request::NodeKey;
@@ -80,7 +87,7 @@ pub use unix::{
     UnixConnected, bind_unix, inner_channel, stream_channel, unix_channel, unix_incoming,
 };
 
-/// ALPN name of HTTP/2, the only protocol inside TLS (RFC 7301, RFC 9113 section 3.1).
+/// ALPN name of HTTP/2 (RFC 7301, RFC 9113 section 3.1).
 pub const ALPN_H2: &[u8] = b"h2";
 
 /// Returns the cryptography provider of the whole program. It is always given explicitly, because

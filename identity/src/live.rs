@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
 use rustls::SignatureScheme;
@@ -34,6 +34,7 @@ struct Inner {
     current: ArcSwap<Identity>,
     former_roots: ArcSwap<FormerRoots>,
     private_paths: ArcSwap<PrivatePaths>,
+    extra_port: OnceLock<u16>,
     changed: watch::Sender<()>,
     clock: Arc<dyn TimeProvider>,
 }
@@ -64,6 +65,7 @@ impl LiveIdentity {
             current: ArcSwap::from_pointee(identity),
             former_roots: ArcSwap::default(),
             private_paths: ArcSwap::default(),
+            extra_port: OnceLock::new(),
             changed: watch::Sender::new(()),
             clock,
         }))
@@ -123,6 +125,18 @@ impl LiveIdentity {
             change(&mut next);
             next
         });
+    }
+
+    /// Returns the port that connections to managers try before the announced one.
+    pub fn extra_port(&self) -> Option<u16> {
+        self.0.extra_port.get().copied()
+    }
+
+    /// Sets [`Self::extra_port`], unless it is set.
+    pub fn use_extra_port(&self, port: Option<u16>) {
+        if let Some(port) = port {
+            self.0.extra_port.get_or_init(|| port);
+        }
     }
 
     /// Returns whether the root with this ID has been replaced.

@@ -6,13 +6,17 @@
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
+use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use thiserror::Error;
-use tonic::transport::Channel;
+use tokio_rustls::TlsConnector;
+use tonic::transport::{Channel, Uri};
+use tower::service_fn;
 
 use super::checked::ServerCheck;
 use super::config::{client, finish};
-use super::connect::{KEEPALIVE, lazy};
+use super::connect::{KEEPALIVE, endpoint};
+use super::detour::Detours;
 use super::live::LiveIdentity;
 use super::peer::{Peer, Role};
 use super::{address::HostPort, trust::refuse};
@@ -20,7 +24,23 @@ use super::{address::HostPort, trust::refuse};
 /// Returns a channel to the node `node_id` of the same cluster, in any role, with the node's own
 /// certificate.
 pub fn member_channel(live: &LiveIdentity, address: &HostPort, node_id: &str) -> Channel {
-    lazy(member_client_config(live, node_id), address, Some(live), KEEPALIVE)
+    member_channel_with(live, address, node_id, Detours::default)
+}
+
+/// Like [`member_channel`]; each connection also tries the ways that `detours` returns then.
+pub fn member_channel_with(
+    live: &LiveIdentity,
+    address: &HostPort,
+    node_id: &str,
+    detours: impl Fn() -> Detours + Send + 'static,
+) -> Channel {
+    let connector = TlsConnector::from(member_client_config(live, node_id));
+    let (address, live) = (address.clone(), live.clone());
+    endpoint(&address, KEEPALIVE).connect_with_connector_lazy(service_fn(move |_: Uri| {
+        let (connector, address, live) = (connector.clone(), address.clone(), live.clone());
+        let detours = detours();
+        async move { detours.dial(&connector, &address, &live).await.map(TokioIo::new) }
+    }))
 }
 
 /// Returns the client configuration for calls to another node.

@@ -19,21 +19,36 @@ use super::address::HostPort;
 use super::dial::{ConnectError, dial};
 use super::live::LiveIdentity;
 use super::peer::Peer;
+use super::race::race;
 
 /// Time for which only the private address is tried, as in RFC 8305, section 5.
 const HEAD_START: Duration = Duration::from_millis(250);
 
-/// Connects to `address`, or to the private address that stands behind it.
-pub(super) async fn dial_either(
+/// Like [`dial_either`], and tries the extra port first if this node has joined through one.
+pub(super) async fn dial_manager(
     connector: &TlsConnector,
     address: &HostPort,
     live: Option<&LiveIdentity>,
 ) -> Result<TlsStream<TcpStream>, ConnectError> {
+    let port = live.and_then(LiveIdentity::extra_port);
+    let announced = async { dial_either(connector, address, live, None).await.ok() };
+    let others = Vec::from_iter(port.map(|_| (HEAD_START, announced)));
+    race(dial_either(connector, address, live, port), others).await
+}
+
+/// Connects to `address`, or to the private address that stands behind it. `port` replaces the port
+/// of both.
+pub(super) async fn dial_either(
+    connector: &TlsConnector,
+    address: &HostPort,
+    live: Option<&LiveIdentity>,
+    port: Option<u16>,
+) -> Result<TlsStream<TcpStream>, ConnectError> {
     let known = live.zip(address.socket_addr());
-    let Some((node, private)) = known.and_then(|(live, at)| live.private_paths().get(&at).copied())
-    else {
-        return dial(connector, address).await;
-    };
+    let known = known.and_then(|(live, at)| live.private_paths().get(&at).copied());
+    let address = &address.with_port(port.unwrap_or(address.port()));
+    let Some((node, mut private)) = known else { return dial(connector, address).await };
+    private.set_port(port.unwrap_or(private.port()));
     let mut near = pin!(dial_node(connector, private, node));
     match tokio::time::timeout(HEAD_START, &mut near).await {
         Ok(Some(stream)) => return Ok(stream),
