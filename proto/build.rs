@@ -16,6 +16,8 @@ const FILES: &[&str] = &[
     "weft/v1/service_image.proto",
     "weft/v1/internal.proto",
     "weft/v1/address.proto",
+    "weft/v1/callback.proto",
+    "weft/v1/port_forward.proto",
     "weft/v1/secret.proto",
     "weft/v1/policy.proto",
     "weft/v1/binding.proto",

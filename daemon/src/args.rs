@@ -40,6 +40,9 @@ pub struct DaemonArgs {
     /// Listen address for other nodes and remote clients [default: port 2377 on all addresses]
     #[arg(long, value_name = "ADDR:PORT")]
     pub listen_addr: Option<SocketAddr>,
+    /// Further TCP port for nodes that may connect to no other, such as 443 [default: none]
+    #[arg(long, value_name = "PORT")]
+    pub extra_port: Option<u16>,
     /// Serve Prometheus metrics at this address, under /metrics [default: disabled]
     #[arg(long, value_name = "ADDR:PORT")]
     pub metrics_addr: Option<SocketAddr>,

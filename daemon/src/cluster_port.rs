@@ -1,15 +1,16 @@
 //! Handle of the open cluster port, which closes it or some of its connections.
 
 use std::{
+    net::SocketAddr,
     sync::{Arc, OnceLock},
     time::Duration,
 };
 
 use tokio::{
-    sync::{Mutex, oneshot},
+    sync::{Mutex, mpsc, oneshot},
     task::JoinHandle,
 };
-use weft_identity::{ConnectionInfo, Registry};
+use weft_identity::{ConnectionInfo, Pipe, Registry};
 
 /// Maximum time for open calls to end when a listener closes.
 const CLOSING: Duration = Duration::from_millis(500);
@@ -19,6 +20,8 @@ pub struct ClusterListener {
     pub(super) running: Mutex<Option<JoinHandle<()>>>,
     /// Open connections, set when the port is bound.
     pub(super) registry: Arc<OnceLock<Registry>>,
+    /// Connections that this node has opened for callers, with the managers that they lead through.
+    pub(super) callbacks: mpsc::Sender<(Pipe, SocketAddr)>,
 }
 
 impl ClusterListener {

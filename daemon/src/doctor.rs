@@ -22,16 +22,18 @@ use weft_proto::v1::{
     dispatcher_service_client::DispatcherServiceClient, node_service_client::NodeServiceClient,
 };
 use weft_worker::diagnostics::doctor::facts::{
-    Called, Member, Names, Policy, Port, Quorum, Unanswered,
+    Called, Closed, Member, Names, Policy, Port, Quorum, Unanswered,
 };
 use weft_worker::diagnostics::doctor::gather::{self, Query};
 use weft_worker::diagnostics::doctor::ports::{self, Plan};
 use weft_worker::diagnostics::doctor::{Facts, firewall, fragments, resolvers};
+use weft_worker::network::desired::AssignmentIndex;
 use weft_worker::{diagnostics::doctor::probe::TOKEN, local::Pending};
 
 use super::{
     Settings,
     listen::not_own,
+    membership::Closure,
     node::{Joined, Node},
 };
 
@@ -113,6 +115,13 @@ async fn member(node: &Arc<Node>, joined: &Joined) -> Result<Member, Status> {
         member.quorum = Some(quorum(&manager, &state, &called, excluded));
     }
     member.managers = called;
+    let Closure { closed, no_vxlan } = own.closure;
+    let plain = || gather::shared_plain_networks(node.worker());
+    member.closed = closed.then(|| Closed { no_vxlan, plain: plain() });
+    let unreached = AssignmentIndex::new(&assignments).cluster.map(|it| it.no_vxlan.clone());
+    let (unreached, count) = (unreached.unwrap_or_default(), addresses.len());
+    addresses.retain(|path| !no_vxlan && !unreached.contains(&assignments.announced_for(*path)));
+    member.has_closed_paths = addresses.len() < count;
     let present = weft_worker::host::facts::addresses().unwrap_or_default();
     let local: BTreeSet<IpAddr> = [own.address.ip(), own.data_path].into();
     let has = |ip: &IpAddr| ip.is_loopback() || present.iter().any(|(_, address)| address == ip);

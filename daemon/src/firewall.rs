@@ -42,6 +42,7 @@ pub fn needed(node: &Node) -> ClusterPorts {
         is_whole: false,
         addresses: [member.address.ip(), member.data_path].into(),
     };
+    needed.ports.extend(node.settings().extra_port.map(|port| Ports::one("tcp", port)));
     let assignments = Arc::clone(&node.worker().assigned().borrow().1);
     if let Some(Item::Cluster(cluster)) = assignments.items.get(&Key::Cluster) {
         // Each lane has a port for the present key and one for the next.

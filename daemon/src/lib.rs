@@ -5,7 +5,7 @@
 //!   [`addresses`].
 //! - [`node`] is the state of the running node.
 //! - The tasks of a member: [`renewal`], [`roots`], [`roles`], [`moved`], [`public`], [`removed`],
-//!   [`autolock`].
+//!   [`callbacks`], [`autolock`].
 //! - [`lifecycle`] starts the node and its tasks, and joins and leaves clusters; [`recovery`]
 //!   restores one.
 //! - The services: [`cluster_service`], [`doctor`], [`metrics`], and [`serve`] with the listeners.
@@ -16,6 +16,7 @@
 mod addresses;
 pub mod args;
 mod autolock;
+mod callbacks;
 mod cluster_port;
 mod cluster_service;
 mod crowd;

@@ -170,7 +170,7 @@ pub(super) fn prepare(
 
 /// Describes a node that has no certificate yet.
 fn describe(node: &Node, own: &OwnAddresses) -> Result<NodeDescription, Status> {
-    node.description(own.local, own.public, None)
+    node.description(own.local, own.public, own.closure, None)
         .map_err(|error| failed("failed to read system information", &error))
 }
 

@@ -64,6 +64,24 @@ pub struct Member {
     /// Listen address that was given when the node joined, if it is not that of the daemon.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub listen: Option<SocketAddr>,
+    #[serde(default, skip_serializing_if = "Closure::is_open")]
+    pub closure: Closure,
+    /// The managers' extra port, if the node has joined through it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub extra_port: Option<u16>,
+}
+
+/// The last results of the tests behind the fields of these names in the node's description.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Closure {
+    pub closed: bool,
+    pub no_vxlan: bool,
+}
+
+impl Closure {
+    fn is_open(&self) -> bool {
+        !self.closed
+    }
 }
 
 impl Member {

@@ -18,7 +18,7 @@ use tokio::{
     sync::{Mutex, watch},
     task::JoinSet,
 };
-use weft_identity::{Identity, LiveIdentity};
+use weft_identity::{Identity, LiveIdentity, Pipe};
 use weft_manager::{
     ManagerConfig,
     manager::{Manager, ManagerSlot},
@@ -34,7 +34,7 @@ use super::{
     Settings, addresses,
     cluster_port::ClusterListener,
     listen::PendingAddresses,
-    membership::{Member, MembershipStore, Public},
+    membership::{Closure, Member, MembershipStore, Public},
 };
 
 /// Serves the cluster port once it is bound. The node takes it as a value, because the services on
@@ -82,6 +82,13 @@ pub struct Joined {
 impl Joined {
     pub fn member(&self) -> Member {
         self.member.borrow().clone()
+    }
+
+    /// Serves a connection that this node has opened to `manager`, as if the cluster port had
+    /// accepted it.
+    pub async fn accept(&self, pipe: Pipe, manager: SocketAddr) {
+        // The receiver is gone if the node has left.
+        let _ = self.listening.callbacks.send((pipe, manager)).await;
     }
 
     /// Stops reporting the Raft store to the managers.
@@ -178,6 +185,7 @@ impl Node {
         &self,
         local: NodeAddresses,
         public: Public,
+        closure: Closure,
         identity: Option<&LiveIdentity>,
     ) -> Result<NodeDescription, facts::FactError> {
         let facts = facts::read()?;
@@ -207,6 +215,8 @@ impl Node {
             trusted_root: root(Identity::trusted_root),
             unavailable_ports: self.worker.unavailable_ports(),
             input_firewall: self.passed_firewall().unwrap_or_default().to_owned(),
+            closed: closure.closed,
+            no_vxlan: closure.no_vxlan,
             stopped: false,
         })
     }
@@ -229,7 +239,7 @@ impl Node {
         let (node, own) = (Arc::clone(self), Arc::clone(joined));
         let read = tokio::task::spawn_blocking(move || {
             let member = own.member();
-            node.description(member.local(), member.public, Some(&own.identity))
+            node.description(member.local(), member.public, member.closure, Some(&own.identity))
         });
         match read.await {
             Ok(Ok(next)) => {

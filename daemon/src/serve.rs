@@ -3,25 +3,34 @@
 
 use std::{
     collections::BTreeSet,
+    future::ready,
+    io,
+    net::SocketAddr,
     sync::{Arc, OnceLock, Weak},
     time::Duration,
 };
 
 use anyhow::Context as _;
-use futures::future::BoxFuture;
+use futures::{
+    FutureExt as _, StreamExt as _,
+    future::BoxFuture,
+    stream::{self, BoxStream},
+};
 use tokio::{
     net::{TcpListener, UnixListener},
-    sync::{Mutex, oneshot, watch},
+    sync::{Mutex, mpsc, oneshot, watch},
 };
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::service::Routes;
 use weft_identity::{
-    AcceptLimits, LiveIdentity, bind_unix, incoming,
+    AcceptLimits, Connection, Listener, LiveIdentity, Pipe, Purpose, bind_unix, incoming,
     serve::{server, unix_server},
     unix_incoming,
 };
 use weft_manager::{
     api,
     gate::{AuthorizationLayer, ClusterFacts, KnownManagers},
+    manager::ManagerSlot,
 };
 use weft_model::assignments::{Item, Key};
 use weft_proto::v1::{
@@ -33,9 +42,10 @@ use weft_proto::v1::{
     image_peer_service_server::ImagePeerServiceServer, image_service_server::ImageServiceServer,
     local_fault_service_server::LocalFaultServiceServer,
     local_network_service_server::LocalNetworkServiceServer,
-    plugin_service_server::PluginServiceServer, recovery_service_server::RecoveryServiceServer,
-    runtime_service_server::RuntimeServiceServer, trace_service_server::TraceServiceServer,
-    volume_service_server::VolumeServiceServer,
+    plugin_service_server::PluginServiceServer,
+    port_forward_service_server::PortForwardServiceServer,
+    recovery_service_server::RecoveryServiceServer, runtime_service_server::RuntimeServiceServer,
+    trace_service_server::TraceServiceServer, volume_service_server::VolumeServiceServer,
 };
 use weft_worker::api::{
     AgentApi, AttachmentApi, ContainerApi, EventApi, ImageApi, ImagePeerApi, LayerApi, NetworkApi,
@@ -90,14 +100,24 @@ pub fn tcp(
     let identity = identity.clone();
     let registry = Arc::new(OnceLock::new());
     let connections = Arc::clone(&registry);
+    let (callbacks, called_back) = mpsc::channel(1);
+    let (slot, node) = (Arc::clone(node.slot()), Arc::downgrade(node));
     let running = tokio::spawn(async move {
         let listener = tokio::select! {
             listener = listener => listener,
             // A dropped sender also stops the server.
             _ = &mut stopped => return,
         };
-        let incoming = incoming(listener, &identity, AcceptLimits::default());
+        let extra = node.upgrade().and_then(|node| extra_port(&node));
+        let sources = [accepted(listener), ReceiverStream::new(called_back).map(Ok).boxed()];
+        let incoming = incoming(
+            stream::select_all(sources.into_iter().chain(extra)).boxed(),
+            &identity,
+            AcceptLimits::default(),
+        );
         connections.get_or_init(|| incoming.registry());
+        let incoming =
+            incoming.filter_map(move |it| ready(it.map(|it| route(&slot, it)).transpose()));
         let server = server().layer(gate).add_routes(routes);
         let serving = server.serve_with_incoming_shutdown(incoming, async {
             let _ = stopped.await;
@@ -106,7 +126,38 @@ pub fn tcp(
             tracing::error!(%error, "cluster listener failed");
         }
     });
-    ClusterListener { stop: Mutex::new(Some(stop)), running: Mutex::new(Some(running)), registry }
+    let (stop, running) = (Mutex::new(Some(stop)), Mutex::new(Some(running)));
+    ClusterListener { stop, running, registry, callbacks }
+}
+
+type Accepted = BoxStream<'static, io::Result<(Pipe, SocketAddr)>>;
+
+fn accepted(listener: TcpListener) -> Accepted {
+    let accept = |mut listener: TcpListener| async move {
+        let accepted = Listener::accept(&mut listener).await;
+        Some((accepted.map(|(stream, remote)| (Box::new(stream) as Pipe, remote)), listener))
+    };
+    stream::unfold(listener, accept).boxed()
+}
+
+/// Returns the connections to `--extra-port`, once it is free.
+fn extra_port(node: &Node) -> Option<Accepted> {
+    let port = node.settings().extra_port?;
+    let (waiting, ip) = (node.waiting().clone(), node.listen_address().ip());
+    let bound = async move { waiting.bind("--extra-port", SocketAddr::new(ip, port)).await };
+    Some(bound.map(accepted).flatten_stream().boxed())
+}
+
+/// Returns a connection for gRPC, and hands any other to its server.
+fn route(slot: &ManagerSlot, connection: Connection<Pipe>) -> Option<Connection<Pipe>> {
+    let info = connection.info().clone();
+    match connection.purpose() {
+        Purpose::Api => return Some(connection),
+        Purpose::Callback => {
+            api::callbacks::accept(&*slot.load_full()?, &info, Box::new(connection))
+        }
+    }
+    None
 }
 
 /// Returns the authorization layer and the services. They hold weak references, because the node
@@ -126,6 +177,7 @@ fn services(node: &Arc<Node>) -> (AuthorizationLayer, Routes) {
         .add_service(RuntimeServiceServer::new(RuntimeApi::new(node.worker())))
         .add_service(TraceServiceServer::new(Sources::from(&**node.worker())))
         .add_service(LocalFaultServiceServer::new(Sources::from(&**node.worker())))
+        .add_service(PortForwardServiceServer::new(Sources::from(&**node.worker())))
         .add_service(EventServiceServer::new(EventApi))
         .add_service(LocalNetworkServiceServer::new(NetworkApi::new(node.worker())))
         .add_service(ImageServiceServer::new(ImageApi::new(node.worker())))

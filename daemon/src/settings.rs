@@ -45,6 +45,8 @@ pub struct Settings {
     pub labels: std::collections::BTreeMap<String, String>,
     /// Listen address for nodes and clients.
     pub listen: SocketAddr,
+    /// Further port for nodes, on the same address.
+    pub extra_port: Option<u16>,
     /// Listen address for the web page, if enabled.
     pub web: Option<SocketAddr>,
     /// Listen address for metrics, if enabled.
@@ -103,6 +105,7 @@ impl Settings {
                 Some(listen) => listen,
                 None => LISTEN.parse().context("the default listen address")?,
             },
+            extra_port: args.extra_port.or(file.extra_port),
             web: args.web_addr.or(file.web_addr),
             metrics: args.metrics_addr.or(file.metrics_addr),
             docker: DockerApi {
@@ -133,6 +136,12 @@ impl Settings {
             clean && !name.is_empty() && name.len() <= 64,
             "node name {name:?}: must be 1 to 64 letters, digits, dots, dashes or underscores"
         );
+        if let Some(port) = settings.extra_port {
+            anyhow::ensure!(
+                port != 0 && port != settings.listen.port(),
+                "extra-port {port}: must be 1 to 65535, and not the port of listen-addr"
+            );
+        }
         settings.filter()?;
         Ok(settings)
     }

@@ -3,6 +3,7 @@
 //! A connection with [`Purpose::Callback`] begins with an [`Opening`]. All further bytes are a
 //! second TLS connection between the caller and the node, which the manager cannot read.
 
+use std::any::Any;
 use std::io;
 use std::time::Duration;
 
@@ -28,7 +29,7 @@ const REACH: u8 = b'R';
 const STAGGER: Duration = Duration::from_millis(500);
 
 /// A stream of bytes in both directions.
-pub trait Duplex: AsyncRead + AsyncWrite + Unpin + Send + 'static {}
+pub trait Duplex: Any + AsyncRead + AsyncWrite + Unpin + Send + 'static {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send + 'static> Duplex for T {}
 

@@ -6,6 +6,7 @@
 
 mod bindings;
 mod by_hand;
+pub mod callbacks;
 mod changes;
 pub mod cluster;
 mod external;
@@ -36,6 +37,7 @@ mod worker_view;
 use tonic::{Request, Status, service::Routes};
 use weft_model::NodeId;
 use weft_proto::v1::binding_service_server::BindingServiceServer;
+use weft_proto::v1::callback_service_server::CallbackServiceServer;
 use weft_proto::v1::fault_service_server::FaultServiceServer;
 use weft_proto::v1::fault_sync_service_server::FaultSyncServiceServer;
 use weft_proto::v1::image_directory_service_server::ImageDirectoryServiceServer;
@@ -82,6 +84,7 @@ pub fn add_services(routes: Routes, slot: ManagerSlot) -> Routes {
         .add_service(WatchServiceServer::new(api.clone()))
         .add_service(ServiceImageServiceServer::new(api.clone()))
         .add_service(ImageDirectoryServiceServer::new(api.clone()))
+        .add_service(CallbackServiceServer::new(api.clone()))
         .add_service(JoinServiceServer::new(api.clone()))
         .add_service(RaftServiceServer::new(api.clone()))
         .add_service(DispatcherServiceServer::new(api))

@@ -180,6 +180,8 @@ impl Manager {
     ) -> Result<Self, StartError> {
         let store = Store::open_with(store_config(&config), backend, transport).await?;
         let core = Arc::new(Core::new(config, store, channels));
+        let weak = Arc::downgrade(&core);
+        core.channels.follow(Box::new(move || Some(weak.upgrade()?.store.view())));
         let mut tasks = JoinSet::new();
         tasks.spawn(leader::follow(Arc::clone(&core)));
         tasks.spawn(Arc::clone(&core).signal_restrictions());

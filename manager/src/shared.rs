@@ -1,6 +1,7 @@
 //! Shared by a manager's tasks and services: the store, the order of decisions, sessions and
 //! connections to other nodes.
 
+mod callbacks;
 mod channels;
 mod claims;
 mod concurrent;
@@ -31,6 +32,7 @@ use crate::{
     store::Store,
 };
 
+pub(crate) use callbacks::Line;
 pub(crate) use channels::{Channels, Reserved, Stream};
 use claims::InFlight;
 pub(crate) use decide::parse_request_id;

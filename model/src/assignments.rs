@@ -111,6 +111,9 @@ pub struct ClusterItem {
     /// Addresses of all nodes, if one of them has a public address.
     #[serde(default, skip_serializing_if = "is_default")]
     pub addresses: BTreeMap<NodeId, AddressItem>,
+    /// Announced VTEPs of the nodes that plain overlay networks do not reach.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub no_vxlan: BTreeSet<IpAddr>,
     /// Addresses of the managers, to reconnect when the current one fails.
     pub managers: BTreeSet<SocketAddr>,
     /// The only nodes whose certificates count as those of managers; empty if the leader is of a
@@ -410,6 +413,7 @@ impl State {
             .externals()
             .flat_map(|external| std::iter::once(&external.name).chain(&external.aliases));
         let managers = || self.nodes().filter(|node| node.spec.role == Role::Manager);
+        let closed = self.nodes().filter(|node| node.description.no_vxlan);
         let key = label_key(cluster.id);
         let external = external.map(|label| labels::keyed_hash(&key, label));
         let item = ClusterItem {
@@ -419,6 +423,7 @@ impl State {
             wireguard_port: cluster.spec.wireguard_port,
             members: self.nodes().map(|node| node.description.data_path).collect(),
             addresses: self.address_items(),
+            no_vxlan: closed.map(|node| node.description.data_path).collect(),
             managers: managers().map(|node| node.description.address).collect(),
             manager_ids: managers().map(|node| node.id).collect(),
             labels: labels.with(external),

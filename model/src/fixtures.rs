@@ -44,6 +44,8 @@ pub fn description(number: u8) -> NodeDescription {
         trusted_root: String::new(),
         unavailable_ports: Default::default(),
         input_firewall: String::new(),
+        closed: false,
+        no_vxlan: false,
         stopped: false,
         private: None,
     }

@@ -17,7 +17,9 @@ pub use client::{ClientCertificate, ClientRole, SERIALS_BETWEEN};
 pub use cluster::{Cluster, ClusterSpec, DAEMON_GRACE, ExtraToken, SecretKey, Tokens};
 pub use container::{Container, Endpoint, HealthState, LastRun, Wanted};
 pub use network::{Attachment, ExternalAttachment, Holder, Network, Subnet};
-pub use node::{Node, NodeAddresses, NodeDescription, NodeState, PUBLIC_ADDRESSES, RemovedNode};
+pub use node::{
+    Node, NodeAddresses, NodeDescription, NodeState, PUBLIC_ADDRESSES, RemovedNode, closed_recheck,
+};
 pub use plugin::{Allocation, DriverState, NodePlugin, PluginPool, PluginResource, Release};
 pub use service::{Cause, Drain, Service, Slot, Task, TaskStatus, UpdateState, UpdateStatus};
 pub use volume::{NodeVolumes, VolumeBinding, VolumeMark, VolumeStage};

@@ -86,7 +86,8 @@ const REPEATED: &str = "NodeDescription";
 
 /// Fields of assignments that a node of an earlier release skips without harm: it then behaves as
 /// that release always has. They are derived, and never in the log.
-const ADVISORY: [(&str, &str); 5] = [
+const ADVISORY: [(&str, &str); 6] = [
+    ("ClusterItem", "no_vxlan"),
     ("EndpointItem", "other_subnets"),
     ("ClusterItem", "manager_ids"),
     ("EndpointItem", "starting"),

@@ -25,6 +25,7 @@ mod networks;
 mod own;
 mod parts;
 mod plugins;
+mod port_forward;
 mod refusal;
 mod retries;
 mod runtime;

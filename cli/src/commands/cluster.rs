@@ -129,6 +129,9 @@ async fn join(client: &Client, args: JoinArgs, context: &mut Context<'_>) -> Res
     for warning in &answer.warnings {
         writeln!(context.err, "warning: {warning}")?;
     }
+    for note in &answer.notes {
+        writeln!(context.err, "note: {note}")?;
+    }
     let role = docker::node::role(answer.role());
     context.line(&format!("This node joined a cluster as a {role}."))
 }

@@ -7,7 +7,7 @@ use weft_model::{ClusterId, NodeId, object::NodeAddresses, spec::Role};
 
 use super::{check_family, is_own, link_address, only_address, parse, source, source_towards};
 use crate::{
-    membership::{AddressSource, Member, Public},
+    membership::{AddressSource, Closure, Member, Public},
     refusal::invalid,
 };
 
@@ -38,6 +38,9 @@ pub struct OwnAddresses {
     /// Addresses of the host's interfaces.
     pub local: NodeAddresses,
     pub public: Public,
+    pub closure: Closure,
+    /// See [`Member::extra_port`].
+    pub extra_port: Option<u16>,
     /// Address of the cluster port.
     pub bound: SocketAddr,
     listen: Option<SocketAddr>,
@@ -85,6 +88,8 @@ impl OwnAddresses {
         Ok(Self {
             local,
             public: own,
+            closure: Closure::default(),
+            extra_port: None,
             bound,
             listen,
             address_chosen: source(named.is_some(), address.ip()),
@@ -112,6 +117,8 @@ impl OwnAddresses {
             address_chosen: self.address_chosen,
             data_path_chosen: self.data_path_chosen,
             listen: self.listen,
+            closure: self.closure,
+            extra_port: self.extra_port,
         }
     }
 }

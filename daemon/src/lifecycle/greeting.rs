@@ -21,7 +21,7 @@ use weft_proto::{
 };
 
 use super::deadline::with_deadline;
-use crate::addresses::OwnAddresses;
+use crate::{addresses::OwnAddresses, membership::Closure};
 
 /// Pause after a connection could not be accepted.
 const ACCEPT_AGAIN: Duration = Duration::from_millis(50);
@@ -34,7 +34,7 @@ pub(super) struct Contact<'a> {
 }
 
 impl Contact<'_> {
-    /// Completes `own` with the public address that the manager has reached, and returns a warning
+    /// Completes `own` with the public address that the manager has reached, and returns a note
     /// if it has reached none.
     ///
     /// # Errors
@@ -69,14 +69,20 @@ impl Contact<'_> {
                 return Err(hinted(Code::FailedPrecondition, message, Some(&hint)));
             }
         };
-        let warning = settle(own, &greeting)?;
-        self.reach_a_manager(&greeting.managers).await?;
-        Ok(warning)
+        let note = settle(own, &greeting)?;
+        let port = self.remote.port();
+        own.extra_port = (greeting.extra_port == u32::from(port)).then_some(port);
+        self.reach_a_manager(&greeting.managers, own.extra_port).await?;
+        Ok(note)
     }
 
     /// Makes sure that a manager answers at an address that it announces. If none does, the address
     /// that the user gave becomes the public one of its manager.
-    async fn reach_a_manager(&self, managers: &[v1::ManagerPeer]) -> Result<(), Status> {
+    async fn reach_a_manager(
+        &self,
+        managers: &[v1::ManagerPeer],
+        extra_port: Option<u16>,
+    ) -> Result<(), Status> {
         let mut announced: Vec<(NodeId, SocketAddr)> = Vec::new();
         for peer in managers {
             let addresses = [&peer.addr, &peer.private_addr].into_iter();
@@ -84,6 +90,10 @@ impl Contact<'_> {
                 peer.node_id.parse::<NodeId>().ok().zip(text.parse::<SocketAddr>().ok())
             };
             announced.extend(addresses.filter_map(parsed));
+        }
+        if let Some(port) = extra_port {
+            let extra = announced.iter().map(|(id, it)| (*id, SocketAddr::new(it.ip(), port)));
+            announced.extend(extra.collect::<Vec<_>>());
         }
         // A cluster on the loopback interface refuses the node with a message of its own.
         let is_known = |(_, address): &(NodeId, SocketAddr)| {
@@ -151,7 +161,7 @@ async fn answer_with(listener: &TcpListener, nonce: [u8; 16]) -> Infallible {
     }
 }
 
-/// Decides on the public address, and returns a warning if the manager cannot call this node.
+/// Decides on the public address, and returns a note if the node is closed.
 fn settle(own: &mut OwnAddresses, greeting: &GreetResponse) -> Result<Option<String>, Status> {
     let (local, is_given) = (own.local.address, own.public.address.is_some());
     let seen = greeting.seen_from.parse::<IpAddr>().ok();
@@ -192,8 +202,15 @@ fn settle(own: &mut OwnAddresses, greeting: &GreetResponse) -> Result<Option<Str
     if is_given || greeting.role() == v1::Role::Manager {
         return Err(hinted(Code::FailedPrecondition, message, Some(&remedy)));
     }
+    // Plain overlay networks are tested once the node is a member.
+    own.closure = Closure { closed: true, no_vxlan: true };
+    let (place, reach) = match translated {
+        Some(seen) => (format!("behind NAT at {seen}"), ""),
+        None => ("behind a firewall".to_owned(), ", unless their UDP port is open"),
+    };
     Ok(Some(format!(
-        "{message}; logs and exec of its tasks work only on this host until you {remedy}"
+        "this node is {place}, and needs no open port; services on unencrypted overlay networks \
+         get no tasks here{reach}: create networks with --opt encrypted"
     )))
 }
 

@@ -79,7 +79,7 @@ pub async fn join(node: &Arc<Node>, request: JoinRequest) -> Result<JoinResponse
         ));
     }
     let contact = Contact { channel, remote: &remote, token: &token };
-    let warning = contact.greet(&mut own, &listener, node.machine().to_owned()).await?;
+    let note = contact.greet(&mut own, &listener, node.machine().to_owned()).await?;
     let ask = IssueCertificateRequest {
         token: token.to_string(),
         csr,
@@ -102,7 +102,7 @@ pub async fn join(node: &Arc<Node>, request: JoinRequest) -> Result<JoinResponse
         let hints: Vec<_> = hint_of(&status).into_iter().chain([rest]).collect();
         return Err(with_hint(status, &hints.join("; ")));
     }
-    let mut warnings = Vec::from_iter(warning);
+    let mut warnings = Vec::new();
     if role == Role::Manager
         && tokio::time::timeout(VOTE_DEADLINE, wait_for_vote(node)).await.is_err()
     {
@@ -112,7 +112,7 @@ pub async fn join(node: &Arc<Node>, request: JoinRequest) -> Result<JoinResponse
         ));
     }
     let role = convert::node::role(role).into();
-    Ok(JoinResponse { node_id: node_id.to_string(), role, warnings })
+    Ok(JoinResponse { node_id: node_id.to_string(), role, warnings, notes: Vec::from_iter(note) })
 }
 
 /// Saves the membership, and returns once the node has its assignments.

@@ -12,7 +12,7 @@ use weft_proto::convert::{details::with_reason, reason::Reason, status::LOCKED};
 use weft_worker::host::facts::FactError;
 
 use crate::{
-    Settings, addresses, autolock,
+    Settings, addresses, autolock, callbacks,
     datakeys::KeysError,
     listen::PendingAddresses,
     membership::{Member, MembershipStore, StoredMember},
@@ -111,6 +111,7 @@ pub(super) async fn enter(
     tasks.spawn(removed::run(Arc::downgrade(node), Arc::clone(&joined)));
     tasks.spawn(moved::run(Arc::downgrade(node), Arc::clone(&joined)));
     tasks.spawn(public::run(Arc::downgrade(node), Arc::clone(&joined)));
+    tasks.spawn(callbacks::run(Arc::downgrade(node), Arc::clone(&joined)));
     tasks.spawn(roots::run(Arc::downgrade(node), Arc::clone(&joined)));
     tasks.spawn(autolock::run(Arc::downgrade(node), Arc::clone(&joined)));
     Ok(())

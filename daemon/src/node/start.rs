@@ -82,7 +82,9 @@ impl Node {
         listener: impl Future<Output = TcpListener> + Send + 'static,
         manager: Option<Manager>,
     ) -> Result<Arc<Joined>, facts::FactError> {
-        let description = self.description(member.local(), member.public, Some(&identity))?;
+        let description =
+            self.description(member.local(), member.public, member.closure, Some(&identity))?;
+        identity.use_extra_port(member.extra_port);
         identity.update_private_paths(|paths| {
             paths.clone_from(&member.private_paths);
             paths.extend(member.own_path());

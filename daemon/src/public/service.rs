@@ -79,6 +79,7 @@ impl AddressService for AddressApi {
             managers: manager_peers(&state),
             supports_public: state.supports(PUBLIC_ADDRESSES),
             addr_taken: holder.is_some() || state.removed_nodes().any(|node| node.address == own),
+            extra_port: self.node()?.settings().extra_port.map_or(0, u32::from),
             holder_connected: holder.is_some_and(|node| node.in_touch()),
         }))
     }
@@ -89,9 +90,12 @@ impl AddressService for AddressApi {
     ) -> Result<Response<AdoptAddressResponse>, Status> {
         let (node, manager, source) = (self.node()?, self.manager()?, source_of(&request)?);
         check_newcomer(&manager, &request.get_ref().token, source).await?;
-        let address = target(&request.get_ref().addr)?;
+        let mut address = target(&request.get_ref().addr)?;
         let joined = node.joined().ok_or_else(not_a_member)?;
         let member = joined.member();
+        if Some(address.port()) == node.settings().extra_port {
+            address.set_port(member.announced().address.port());
+        }
         let obstacle = match member.public.address {
             Some(public) if public == address => None,
             Some(public) => Some(format!("the manager's public address is {public}")),

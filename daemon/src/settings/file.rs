@@ -24,6 +24,7 @@ pub struct File {
     #[serde(default)]
     pub label: Vec<String>,
     pub listen_addr: Option<SocketAddr>,
+    pub extra_port: Option<u16>,
     pub metrics_addr: Option<SocketAddr>,
     pub docker_socket: Option<String>,
     pub docker_group: Option<String>,

@@ -22,6 +22,11 @@ pub(crate) enum FilterReason {
     Platform,
     /// The node's kernel has no IPv6, but a network of the service needs it.
     NoIpv6,
+    /// A plain overlay network does not reach the node.
+    Closed {
+        network: String,
+        is_ingress: bool,
+    },
     /// The named network or volume driver does not answer on the node.
     Plugin(String),
     /// Another task has this port in host mode.
@@ -96,6 +101,10 @@ pub(crate) fn check(
     }
     if !carries_networks(state, service, node) {
         return Err(FilterReason::NoIpv6);
+    }
+    if let Some(network) = super::plain::obstacle(state, service, task, node) {
+        let (network, is_ingress) = (network.spec.name.clone(), network.spec.ingress);
+        return Err(FilterReason::Closed { network, is_ingress });
     }
     if let Some(plugin) = missing_plugin(state, task, node) {
         return Err(FilterReason::Plugin(plugin.to_owned()));
@@ -208,6 +217,9 @@ pub(crate) fn explain(reasons: &Reasons) -> String {
                     format!("host-mode port {port} already in use on {nodes}")
                 }
                 FilterReason::NoIpv6 => format!("no IPv6 in the kernel of {nodes}"),
+                FilterReason::Closed { network, .. } => {
+                    format!("unencrypted network {network} does not reach {nodes} behind NAT or a firewall")
+                }
                 FilterReason::Replicas(most) => {
                     format!("max replicas per node ({most}) reached on {nodes}")
                 }
@@ -243,6 +255,7 @@ pub(crate) fn hint(reasons: &Reasons, overlaps: bool) -> &'static str {
         Some(FilterReason::NoIpv6) => {
             "boot the node without ipv6.disable=1, or use a network without IPv6"
         }
+        Some(FilterReason::Closed { is_ingress, .. }) => super::plain::hint(*is_ingress),
         Some(FilterReason::Replicas(_)) => {
             "scale down, add nodes, or raise --replicas-max-per-node"
         }

@@ -5,13 +5,13 @@ use std::{collections::BTreeSet, net::Ipv4Addr};
 use ipnet::{IpNet, Ipv4Net};
 use weft_ipam::choose_subnet;
 use weft_model::{
-    Cluster, Command, NetworkId, NodeId, Rejected, State, Task,
+    Cluster, Command, Desired, NetworkId, NodeId, Rejected, Service, State, Task,
     object::ClusterSpec,
     spec::{NetworkSpec, PoolSpec, PublishMode, ServicePort, ServiceSpec},
 };
 
 use crate::draft::Draft;
-use crate::{choose, ids::IdSource};
+use crate::{choose, ids::IdSource, plain};
 
 /// Pool of automatic ingress networks. Their subnets hide clients with the same addresses, so they
 /// come from a range that is neither routed nor used for private networks (RFC 2544).
@@ -20,12 +20,14 @@ const POOL: IpNet = IpNet::V4(Ipv4Net::new_assert(Ipv4Addr::new(198, 19, 0, 0), 
 const PREFIX: u8 = 18;
 
 pub(crate) fn run(draft: &mut Draft, ids: &mut dyn IdSource) {
+    choose_encryption(draft);
     let publishing =
         draft.state().publishing_services().filter(|service| service.spec.needs_ingress());
     for service in publishing.cloned().collect::<Vec<_>>() {
         if let Ok(Some(command)) = missing_network(draft.state(), &service.spec, ids) {
             draft.decide(command);
         }
+        renew_waiting_tasks(draft, &service);
     }
     for ingress in draft.state().ingress_networks().cloned().collect::<Vec<_>>() {
         let nodes: BTreeSet<NodeId> = draft.state().nodes().map(|node| node.id).collect();
@@ -38,6 +40,38 @@ pub(crate) fn run(draft: &mut Draft, ids: &mut dyn IdSource) {
                 draft.decide(Command::SetGateway { network, node, addresses });
             }
         }
+    }
+}
+
+/// Lets new tasks use the encrypted ingress network while the plain one does not reach some node.
+fn choose_encryption(draft: &mut Draft) {
+    let state = draft.state();
+    let Some(present) = state.cluster().map(|cluster| &cluster.spec) else { return };
+    let is_needed = || {
+        !present.encrypt_overlays
+            && state.publishing_services().any(|it| plain::crosses_nodes(&it.spec.ports))
+            && state.supports(ClusterSpec::ENCRYPT_INGRESS_LEVEL)
+    };
+    let encrypt_ingress = state.nodes().any(|node| node.description.no_vxlan)
+        && (present.encrypt_ingress || is_needed());
+    if encrypt_ingress != present.encrypt_ingress {
+        let spec = ClusterSpec { encrypt_ingress, ..present.clone() };
+        draft.decide(Command::UpdateCluster { expect: None, spec });
+    }
+}
+
+/// Removes the tasks that have found no node with another ingress network than new ones get.
+fn renew_waiting_tasks(draft: &mut Draft, service: &Service) {
+    let state = draft.state();
+    let Some(ingress) = state.ingress_for(&service.spec).filter(|it| it.encrypted) else { return };
+    let waiting = state.unassigned_tasks().filter(|task| {
+        (task.service, task.spec_version) == (service.id, service.spec_version)
+            && task.desired == Desired::Running
+            && task.stuck.is_some()
+            && task.networks.iter().all(|usage| usage.network != ingress.id)
+    });
+    for task in waiting.map(|task| task.id).collect::<Vec<_>>() {
+        draft.decide(Command::Stop { task, desired: Desired::Remove });
     }
 }
 

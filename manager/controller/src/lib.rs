@@ -25,6 +25,7 @@ mod jobs;
 pub mod keys;
 mod load;
 mod orchestrator;
+pub mod plain;
 mod reaper;
 mod replace;
 mod restart;

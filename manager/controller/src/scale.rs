@@ -62,6 +62,7 @@ fn wanted(state: &State, service: &Service) -> BTreeSet<Slot> {
 pub(crate) fn takes_global_task(state: &State, service: &Service, node: &Node) -> bool {
     is_suitable(state, service, node)
         && runs_image(service, node)
+        && crate::plain::obstacle_of_service(state, service, node).is_none()
         && node.spec.availability == Availability::Active
         && matches!(node.state, NodeState::Unknown | NodeState::Ready)
 }

@@ -1,5 +1,6 @@
 //! Tests of the controllers on a small cluster with simulated workers.
 
+mod closed;
 mod handover;
 mod placing;
 mod plugins;

@@ -80,6 +80,14 @@ impl NodeService for Api {
                 let hint = "upgrade Weft there first".to_owned();
                 return Err(refused(&Rejected::Forbidden { what, why: why.to_owned(), hint }));
             }
+            if promoted && node.description.closed {
+                let (name, port) = (&node.description.hostname, node.description.address.port());
+                return Err(refused(&Rejected::Forbidden {
+                    what: format!("node {name} cannot be promoted"),
+                    why: "it is closed, and managers must connect to each other".to_owned(),
+                    hint: format!("allow TCP port {port} to it in all firewalls and routers"),
+                }));
+            }
             if demotes(&node, &spec) {
                 let checked = votes::check_demotion(state, &manager.store().status(), &node);
                 checked.map_err(|rejected| refused(&rejected))?;

@@ -196,6 +196,7 @@ fn changed(state: &State, text: &str) -> Result<v1::Service, Status> {
     let service = resolve::service(state, text)?;
     let mut notices = notices::of_service(state, &service);
     notices.extend(weft_proto::convert::port::passed_firewalls(state, &service.spec.ports));
+    notices.extend(weft_manager_controller::plain::notice(state, &service));
     Ok(v1::Service { notices, ..to_wire(state, &service) })
 }
 

@@ -193,6 +193,7 @@ pub const RULES: &[Rule] = &[
     call("/weft.v1.ContainerService/Prune", Callers::API, Named),
     call("/weft.v1.ContainerService/ConnectPair", Callers::API, Named),
     call("/weft.v1.TraceService/Trace", Callers::API, Named),
+    stream("/weft.v1.PortForwardService/Forward", Callers::API, Named),
     call("/weft.v1.RuntimeService/Pause", Callers::API, Named),
     call("/weft.v1.RuntimeService/Unpause", Callers::API, Named),
     call("/weft.v1.RuntimeService/Rename", Callers::API, Named),
@@ -261,6 +262,7 @@ pub const RULES: &[Rule] = &[
     call("/weft.v1.JoinService/IssueCertificate", Callers::ALL, Leader),
     call("/weft.v1.AddressService/Greet", Callers::ALL, Manager),
     call("/weft.v1.AddressService/Adopt", Callers::ALL, Manager),
+    stream("/weft.v1.CallbackService/Listen", Callers::NODE, Manager),
     call(REFLECT, Callers::NODE, Node),
     call("/weft.v1.JoinService/RenewCertificate", Callers::NODE, Leader),
     // A node with an expired certificate proves its identity with its key.

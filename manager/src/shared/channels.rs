@@ -2,14 +2,17 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{Arc, Mutex, MutexGuard, OnceLock},
+    time::Duration,
 };
 
 use tonic::{Status, transport::Channel};
-use weft_identity::{HostPort, LiveIdentity, address::HostPortError, channel, member_channel};
-use weft_model::NodeId;
+use weft_identity::{
+    Detours, HostPort, LiveIdentity, address::HostPortError, channel, member_channel_with,
+};
+use weft_model::{NodeId, State, spec::Role};
 
-use super::raft_line::RaftLine;
+use super::{callbacks::Callbacks, raft_line::RaftLine};
 
 /// Maximum number of addresses with connections; above it all connections are dropped and dialled
 /// again when needed.
@@ -25,6 +28,12 @@ const LOGS_MAX: usize = 3_000;
 /// Raft messages from this size in bytes use the second connection.
 const LARGE_MESSAGE: usize = 16 * 1024;
 
+/// Time for which a node that is not known to be closed is only dialled.
+const HEAD_START: Duration = Duration::from_millis(250);
+
+/// Returns the manager's state, while it runs.
+type View = Box<dyn Fn() -> Option<Arc<State>> + Send + Sync>;
+
 /// Connections by address, shared by all clones.
 #[derive(Clone)]
 pub(crate) struct Channels(Arc<Inner>);
@@ -34,6 +43,9 @@ struct Inner {
     /// Whether the addresses are those of a simulation, which must never reach a real network.
     is_simulated: bool,
     open: Mutex<Open>,
+    callbacks: Callbacks,
+    /// Set later, because the store needs the channels.
+    view: OnceLock<View>,
     /// Errors of the managers whose last Raft message failed because of a clock, by address.
     wrong_clocks: Mutex<BTreeMap<String, String>>,
 }
@@ -80,8 +92,17 @@ impl Channels {
     }
 
     fn of(identity: LiveIdentity, is_simulated: bool) -> Self {
-        let (open, wrong_clocks) = Default::default();
-        Self(Arc::new(Inner { identity, is_simulated, open, wrong_clocks }))
+        let (open, callbacks, view, wrong_clocks) = Default::default();
+        Self(Arc::new(Inner { identity, is_simulated, open, callbacks, view, wrong_clocks }))
+    }
+
+    /// Sets the source of the state, which says which nodes are closed.
+    pub(crate) fn follow(&self, view: View) {
+        self.0.view.get_or_init(|| view);
+    }
+
+    pub(crate) fn callbacks(&self) -> &Callbacks {
+        &self.0.callbacks
     }
 
     /// Records the error of the last Raft message to `address`, if it had one.
@@ -129,7 +150,9 @@ impl Channels {
         address: &str,
         node: NodeId,
     ) -> Result<Reserved, HostPortError> {
-        let dial = |identity: &_, to: &_| member_channel(identity, to, &node.to_string());
+        let inner = Arc::downgrade(&self.0);
+        let detours = move || inner.upgrade().map(|it| it.detours(node)).unwrap_or_default();
+        let dial = |own: &_, to: &_| member_channel_with(own, to, &node.to_string(), detours);
         self.get(node_key(address, node), address, dial)
     }
 
@@ -177,6 +200,29 @@ impl Channels {
         let Connection { channel, streams } = &connections[index];
         let stream = Stream { _streams: Arc::clone(streams) };
         Ok(Reserved { channel: channel.clone(), stream })
+    }
+}
+
+impl Inner {
+    /// Returns the ways to a node that may be closed: its line to this manager, and those to others.
+    fn detours(&self, node: NodeId) -> Detours {
+        let state = self.view.get().and_then(|view| view());
+        let closed = state.filter(|state| state.node(node).is_some_and(|it| it.description.closed));
+        let has_line = self.callbacks.line(node).is_some();
+        let head_start = closed.is_none().then_some(HEAD_START);
+        let mut detours = Detours { head_start, ways: Vec::new() };
+        let own = self.identity.subject().node_id;
+        for other in closed.iter().flat_map(|state| state.nodes()) {
+            if other.spec.role == Role::Manager && other.id.to_string() != own {
+                detours.through(&self.identity, other.description.address.into(), node);
+            }
+        }
+        if has_line || closed.is_some() {
+            // A line that is missing may be about to come back.
+            let place = if has_line { 0 } else { detours.ways.len() };
+            detours.ways.insert(place, Box::pin(self.callbacks.clone().request(node)));
+        }
+        detours
     }
 }
 

@@ -95,7 +95,7 @@ fn allowed(path: &str) -> &'static str {
         ("weft.v1.DispatcherService", "ReadSecret") => "M",
         ("weft.v1.DispatcherService", "Leave") => "MWR",
         ("weft.v1.JoinService", "RenewCertificate") | ("weft.v1.DispatcherService", _) => "MW",
-        ("weft.v1.AddressService", "Reflect") => "MW",
+        ("weft.v1.AddressService", "Reflect") | ("weft.v1.CallbackService", _) => "MW",
         ("weft.v1.JoinService" | "weft.v1.AddressService", _) => "LMWCA",
         ("weft.v1.RaftService" | "weft.v1.AgentService" | "weft.v1.RecoveryService", _) => "M",
         ("weft.v1.ImageDirectoryService", _) | ("weft.v1.ImagePeerService", "ReadBlob") => "MW",

@@ -59,6 +59,7 @@ impl Change {
             wireguard_port,
             members,
             addresses,
+            no_vxlan,
             managers,
             manager_ids,
             labels,
@@ -67,7 +68,7 @@ impl Change {
         } = new;
         let same = (old.id, old.data_path_port, old.wireguard_port)
             == (*id, *data_path_port, *wireguard_port)
-            && old.addresses == *addresses
+            && (&old.addresses, &old.no_vxlan) == (addresses, no_vxlan)
             && (&old.managers, &old.manager_ids, &old.revoked_clients, &old.roots)
                 == (managers, manager_ids, revoked_clients, roots);
         same.then(|| Self::Cluster {
@@ -140,6 +141,7 @@ mod tests {
             addresses: BTreeMap::new(),
             managers: BTreeSet::new(),
             manager_ids: BTreeSet::new(),
+            no_vxlan: BTreeSet::new(),
             labels: Arc::new(numbers.iter().copied().map(u64::from).collect()),
             revoked_clients: BTreeSet::new(),
             roots: None,

@@ -45,6 +45,10 @@ pub struct ClusterSpec {
     /// Whether administrators may add faults.
     #[serde(default, skip_serializing_if = "is_default")]
     pub allow_faults: bool,
+    /// Whether new tasks use the encrypted ingress network, because the plain one does not reach
+    /// some node. The leader sets it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub encrypt_ingress: bool,
     /// See [`ClusterSpec::daemon_grace`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub daemon_grace_period: Option<Duration>,
@@ -54,6 +58,9 @@ pub struct ClusterSpec {
 pub const DAEMON_GRACE: Duration = Duration::from_secs(5 * 60);
 
 impl ClusterSpec {
+    /// Level that allows [`Self::encrypt_ingress`].
+    pub const ENCRYPT_INGRESS_LEVEL: crate::schema::Level = 2;
+
     /// Returns how long the tasks of a stopped daemon keep their traffic and their slots.
     pub fn daemon_grace(&self) -> Duration {
         self.daemon_grace_period.unwrap_or(DAEMON_GRACE)
@@ -79,6 +86,7 @@ impl Default for ClusterSpec {
             swarm_tuning: BTreeMap::new(),
             manual_ingress: false,
             allow_faults: false,
+            encrypt_ingress: false,
             daemon_grace_period: None,
         }
     }

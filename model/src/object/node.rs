@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
+    time::Duration,
 };
 
 use ipnet::IpNet;
@@ -42,6 +43,12 @@ impl NodeState {
 
 /// Level that allows nodes to have public addresses.
 pub const PUBLIC_ADDRESSES: Level = 2;
+
+/// Returns the interval at which a node is tested for being [closed](NodeDescription::closed). It
+/// grows with the cluster, so that a manager tests about ten nodes per second at most.
+pub fn closed_recheck(nodes: usize) -> Duration {
+    Duration::from_millis(100) * u32::try_from(nodes.max(100)).unwrap_or(u32::MAX)
+}
 
 /// The addresses of a node on one side of an address translation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -111,6 +118,13 @@ pub struct NodeDescription {
     /// apply to published ports; empty if there is none.
     #[serde(default, skip_serializing_if = "is_default")]
     pub input_firewall: String,
+    /// Whether a manager that the node reaches has failed to connect to it, because of NAT or a
+    /// firewall. The node then opens the connections for all calls to it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub closed: bool,
+    /// Whether the node is closed, and test packets to its VXLAN port are lost, too.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub no_vxlan: bool,
     /// Whether the daemon was stopped on purpose and has left its containers running. Releases that
     /// skip this field treat the node as any silent one, so it does not prevent a downgrade.
     #[serde(default, skip_serializing_if = "is_default")]

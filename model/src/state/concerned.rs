@@ -119,7 +119,7 @@ fn moved(node: &Pair<'_, Node>) -> bool {
     node.both().is_none_or(|(old, new)| {
         let known =
             |node: &Node| (node.description.announced(), node.description.private, node.spec.role);
-        known(old) != known(new)
+        known(old) != known(new) || old.description.no_vxlan != new.description.no_vxlan
     })
 }
 

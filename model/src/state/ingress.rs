@@ -38,7 +38,7 @@ impl State {
     pub fn needs_encrypted_ingress(&self, spec: &ServiceSpec) -> bool {
         let mut networks = spec.networks.iter().filter_map(|usage| self.network(usage.network));
         networks.any(|network| network.encrypted)
-            || self.cluster().is_some_and(|cluster| cluster.spec.encrypt_overlays)
+            || self.cluster().is_some_and(|it| it.spec.encrypt_overlays || it.spec.encrypt_ingress)
     }
 
     /// Returns the ingress network for new tasks of a service, if it needs one and there is one.

@@ -328,6 +328,8 @@ fn as_in_0_1_0(description: &NodeDescription) -> NodeDescription {
         trusted_root: String::new(),
         unavailable_ports: Default::default(),
         input_firewall: String::new(),
+        closed: false,
+        no_vxlan: false,
         stopped: false,
         ..description.clone()
     }

@@ -46,6 +46,7 @@ pub fn spec(spec: &ClusterSpec) -> v1::ClusterSpec {
         allow_faults,
         // The API shows the ingress network itself.
         manual_ingress: _,
+        encrypt_ingress: _,
     } = spec.clone();
     v1::ClusterSpec {
         default_address_pools: pools.iter().map(ToString::to_string).collect(),

@@ -99,6 +99,8 @@ pub fn node(node: &Node, manager: Option<v1::ManagerStatus>) -> v1::Node {
         addr: description.address.to_string(),
         data_path_addr: description.data_path.to_string(),
         private_addr: private_addr(description),
+        closed: description.closed,
+        no_vxlan: description.no_vxlan,
         os: description.os.clone(),
         architecture: description.architecture.clone(),
         engine_version: description.engine_version.clone(),
@@ -170,6 +172,8 @@ pub fn description(description: &NodeDescription) -> v1::NodeDescription {
         trusted_root,
         unavailable_ports,
         input_firewall,
+        closed,
+        no_vxlan,
         // Only the leader sets this.
         stopped: _,
     } = description.clone();
@@ -197,6 +201,8 @@ pub fn description(description: &NodeDescription) -> v1::NodeDescription {
         trusted_root,
         unavailable_ports: unavailable_ports.into_iter().collect(),
         input_firewall,
+        closed,
+        no_vxlan,
     }
 }
 
@@ -232,6 +238,8 @@ pub fn description_of(wire: &v1::NodeDescription) -> Result<NodeDescription, Inv
         trusted_root,
         unavailable_ports,
         input_firewall,
+        closed,
+        no_vxlan,
     } = wire.clone();
     let clean = hostname.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b));
     if hostname.is_empty() || hostname.len() > HOSTNAME_MAX || !clean {
@@ -287,6 +295,8 @@ pub fn description_of(wire: &v1::NodeDescription) -> Result<NodeDescription, Inv
         certificate_root: word(Field::CertificateRoot, &certificate_root)?,
         trusted_root: word(Field::TrustedRoot, &trusted_root)?,
         input_firewall: word(Field::Firewall, &input_firewall)?,
+        closed,
+        no_vxlan,
         unavailable_ports: ports
             .map(|port| word(Field::UnavailablePort, port))
             .collect::<Result<_, _>>()?,
@@ -342,6 +352,8 @@ mod tests {
             trusted_root: "cd".repeat(32),
             unavailable_ports: ["8080/tcp".to_owned()].into(),
             input_firewall: "ufw".to_owned(),
+            closed: true,
+            no_vxlan: true,
             stopped: false,
         }
     }

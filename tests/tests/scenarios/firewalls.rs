@@ -233,9 +233,8 @@ fn cluster_works_behind_ufw_after_the_printed_commands() {
     let refused = join("manager");
     assert_eq!(refused.code, 1, "{refused}");
     let joined = join("worker");
-    let fix = doctor_says(second, "the managers cannot connect to TCP port 2377");
-    assert_eq!(fix, command(&refused.stderr));
-    second.firewall(&fix).ok();
+    doctor_says(second, "ok address: this node is behind NAT or a firewall");
+    second.firewall(&command(&refused.stderr)).ok();
     doctor_says(second, "do not reach UDP port 4789 of this node");
     second.firewall(&command(&joined.stderr)).ok();
     let works = service_on_both_hosts(&lab);

@@ -177,7 +177,10 @@ fn join_that_cannot_work_changes_nothing_and_homes_share_an_address() {
     assert_eq!(nodes(&lab), 1);
 
     let joined = join(&lab, 2, "worker", "10.99.0.1:2377");
-    assert!(joined.code == 0 && joined.stderr.contains("warning: the manager cannot"), "{joined}");
+    assert!(
+        joined.code == 0 && joined.stderr.contains("note: this node is behind NAT"),
+        "{joined}"
+    );
     join(&lab, 3, "worker", "10.99.0.1:2377").ok();
     lab.nodes_ready(3);
     weft(&lab, "network create -d overlay --opt encrypted secret").ok();

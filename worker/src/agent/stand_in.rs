@@ -60,6 +60,9 @@ pub(crate) struct Orders {
     pub(crate) boot: String,
     pub(crate) managers: Vec<SocketAddr>,
     pub(crate) private_paths: weft_identity::PrivatePaths,
+    /// See [`LiveIdentity::extra_port`].
+    #[serde(default)]
+    pub(crate) extra_port: Option<u16>,
     pub(crate) tasks: Vec<TaskId>,
 }
 

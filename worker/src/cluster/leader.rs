@@ -107,7 +107,7 @@ impl Leader {
     }
 
     /// Returns the managers, starting with that of the session.
-    fn managers(&self) -> Vec<SocketAddr> {
+    pub(crate) fn managers(&self) -> Vec<SocketAddr> {
         let session_status = self.session_status.borrow();
         let others =
             session_status.managers.iter().filter(|other| Some(**other) != session_status.manager);

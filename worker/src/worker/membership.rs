@@ -109,10 +109,11 @@ impl Worker {
         }
         managers.sort_by_key(|other| Some(*other) != manager);
         let private_paths = identity.private_paths().as_ref().clone();
-        let identity = identity.current();
+        let (extra_port, identity) = (identity.extra_port(), identity.current());
         let identity = [identity.chain_pem(), identity.key_pem(), identity.roots_pem()];
         let (state_dir, boot) = (self.state_dir.clone(), boot.to_owned());
-        let orders = Orders { state_dir, identity, boot, managers, private_paths, tasks };
+        let orders =
+            Orders { state_dir, identity, boot, managers, private_paths, extra_port, tasks };
         if let Err(error) = stand_in::start(run_dir, &orders).await {
             tracing::warn!(%error, "failed to start the stand-in; this node will count as down");
         }

@@ -278,7 +278,7 @@ serve!(ClusterService, fake, {
     }
     fn join(request: JoinRequest) -> JoinResponse {
         let role = if request.token.ends_with('m') { Role::Manager } else { Role::Worker };
-        JoinResponse { node_id: "n2".into(), role: role.into(), warnings: Vec::new() }
+        JoinResponse { node_id: "n2".into(), role: role.into(), ..Default::default() }
     }
     fn leave(request: LeaveRequest) -> LeaveResponse {
         LeaveResponse {}

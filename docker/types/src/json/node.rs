@@ -73,6 +73,8 @@ objects! {
         "Addr" addr: String,
         "DataPathAddr" data_path_addr: String,
         "PrivateAddr" private_addr: String [omitempty],
+        "Closed" closed: bool,
+        "NoPlainOverlays" no_vxlan: bool,
     }
 
     pub struct ManagerStatus {
@@ -104,6 +106,8 @@ impl Node {
             addr,
             data_path_addr,
             private_addr,
+            closed,
+            no_vxlan,
             manager,
             tunnel,
             number: _,
@@ -131,6 +135,8 @@ impl Node {
                 addr: host(&addr).into(),
                 data_path_addr,
                 private_addr: host(&private_addr).into(),
+                closed,
+                no_vxlan,
             },
             manager: manager.map(ManagerStatus::new),
             tunnel: tunnel.map(|tunnel| Tunnel::new(&tunnel, links)),

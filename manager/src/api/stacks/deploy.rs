@@ -63,6 +63,7 @@ impl Draft {
         for change in self.changes.iter_mut().filter(|change| change.kind == "service") {
             if let Some(service) = change.id.parse().ok().and_then(|id| self.state.service(id)) {
                 change.notices = notices::of_service(&self.state, service);
+                change.notices.extend(weft_manager_controller::plain::notice(&self.state, service));
                 let ports = &service.spec.ports;
                 change.notices.extend(convert::port::passed_firewalls(&self.state, ports));
             }

@@ -167,6 +167,8 @@ pub struct Member {
     pub certificate: Option<(i64, Duration)>,
     /// Paths to the other nodes.
     pub paths: Vec<Path>,
+    /// Whether paths were left out, because only encrypted links can cross them.
+    pub has_closed_paths: bool,
     /// UDP ports of the overlay networks, tested with those nodes that support it.
     pub ports: Vec<Port>,
     /// Nodes that were asked to take part in that test.
@@ -180,8 +182,18 @@ pub struct Member {
     /// Networks that overlap a route of this host: network, subnet, owner of the route.
     pub overlaps: Vec<(String, IpNet, String)>,
     pub fragments: Option<super::fragments::Fragments>,
+    /// Set if the managers cannot connect to this node.
+    pub closed: Option<Closed>,
     /// Information that only a manager has.
     pub quorum: Option<Quorum>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Closed {
+    /// Whether plain overlay networks do not reach the node either.
+    pub no_vxlan: bool,
+    /// Plain overlay networks with members on this node and on others.
+    pub plain: Vec<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

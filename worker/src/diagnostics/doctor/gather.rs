@@ -282,6 +282,20 @@ pub async fn member(worker: &Worker) -> facts::Member {
     }
 }
 
+/// Returns the plain overlay networks with members on this node and on others.
+pub fn shared_plain_networks(worker: &Worker) -> Vec<String> {
+    let (_, assignments) = worker.assigned().borrow().clone();
+    let indexed = AssignmentIndex::new(&assignments);
+    let own = indexed.node.map(|node| node.id);
+    let members = indexed.endpoints.values().map(|it| (it.network, Some(it.node) == own));
+    let members: BTreeSet<_> = members.collect();
+    let shared = indexed.networks.iter().filter(|(id, network)| {
+        let is_plain = network.vni.is_some() && !network.encrypted;
+        is_plain && members.contains(&(**id, true)) && members.contains(&(**id, false))
+    });
+    shared.map(|(_, network)| network.name.clone()).collect()
+}
+
 /// Returns the data paths of the other nodes, with the known names.
 pub fn others(worker: &Worker) -> (Vec<IpAddr>, Names) {
     let (_, assignments) = worker.assigned().borrow().clone();

@@ -9,7 +9,7 @@ use weft_proto::convert::status::{COPY_HINT, LOCKED};
 
 use super::{
     Finding, closed,
-    facts::{Called, Daemon, Failed, Session, Unanswered},
+    facts::{Called, Closed, Daemon, Failed, Session, Unanswered},
     offload, span,
 };
 use links::{links, paths};
@@ -44,6 +44,7 @@ pub(super) fn examine(daemon: &Daemon) -> Vec<Finding> {
     findings.extend(clocks(&member.managers));
     findings.extend(member.certificate.map(|(left, life)| certificate(left, life)));
     findings.extend(member.quorum.iter().flat_map(quorum));
+    findings.extend(member.closed.as_ref().map(closed_node));
     findings.extend(paths(member));
     findings.extend(member.fragments.iter().map(super::fragments::finding));
     findings.extend(closed::examine(&member.ports, &member.paths));
@@ -144,6 +145,22 @@ fn session(session: &Session) -> Finding {
         format!("{why}; containers and DNS keep working, but changes are not applied"),
         "weft info | grep -A9 Managers, then on each of them: systemctl status weft; ss -ltn sport = :2377",
     )
+}
+
+fn closed_node(closed: &Closed) -> Finding {
+    let text = "this node is behind NAT or a firewall, and opens the connections for calls to it";
+    match closed {
+        Closed { no_vxlan: false, .. } => Finding::ok("address", text),
+        Closed { plain, .. } if plain.is_empty() => {
+            Finding::ok("address", format!("{text}; only encrypted overlay networks reach it"))
+        }
+        Closed { plain, .. } => Finding::warning(
+            "address",
+            format!("containers on this node use the unencrypted network {}", plain.join(", ")),
+            "its packets do not pass the NAT or firewall in front of this node",
+            "weft network create -d overlay --opt encrypted NAME, and move the services there",
+        ),
+    }
 }
 
 fn gone(address: &IpAddr) -> Finding {

@@ -100,6 +100,7 @@ mod tests {
             addresses: [].into(),
             managers: [].into(),
             manager_ids: [].into(),
+            no_vxlan: [].into(),
             labels: Default::default(),
             revoked_clients: [].into(),
             roots: None,

@@ -19,7 +19,7 @@ pub(super) fn paths(member: &Member) -> Vec<Finding> {
     let is_closed = member.ports.iter().any(|port| !port.small || port.large == Some(false));
     let text = match wanted().count() {
         _ if is_closed || !findings.is_empty() => return findings,
-        0 if !member.paths.is_empty() => return findings,
+        0 if !member.paths.is_empty() || member.has_closed_paths => return findings,
         0 => "there are no other nodes".to_owned(),
         1 => "1 other node responds to pings".to_owned(),
         count => format!("{count} other nodes respond to pings"),
