@@ -23,7 +23,7 @@ const NAMED: [(&str, &str); 3] = [
          update wait",
     ),
     ("Short for 'weft image COMMAND'", "history load push rmi save tag"),
-    ("Other commands", "attach completion detach import logout man p2p version"),
+    ("Other commands", "attach completion detach import logout man p2p port-forward version"),
 ];
 
 /// `secret` and `config` share their definition. A `#` stands for the noun.

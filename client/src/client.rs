@@ -1,6 +1,6 @@
 //! Connection to a daemon, with retries while the cluster has no leader.
 
-use std::{future::Future, path::Path, time::Duration};
+use std::{future::Future, path::Path, sync::Arc, time::Duration};
 
 use tokio::{net::UnixStream, time::Instant};
 use tonic::{
@@ -22,6 +22,7 @@ use weft_proto::{
         local_network_service_client::LocalNetworkServiceClient,
         network_service_client::NetworkServiceClient, node_service_client::NodeServiceClient,
         plugin_service_client::PluginServiceClient, policy_service_client::PolicyServiceClient,
+        port_forward_service_client::PortForwardServiceClient,
         runtime_service_client::RuntimeServiceClient, secret_service_client::SecretServiceClient,
         service_image_service_client::ServiceImageServiceClient,
         service_service_client::ServiceServiceClient, stack_service_client::StackServiceClient,
@@ -50,7 +51,7 @@ const MAX_ANSWER: usize = 256 * 1024 * 1024;
 #[derive(Debug, Clone)]
 pub struct Client {
     channel: Channel,
-    uri: String,
+    connection: Arc<Connection>,
     typed: Option<String>,
     node: TargetNode,
 }
@@ -157,6 +158,7 @@ stubs! {
     /// Processes, resources and files of the containers of the connected node.
     runtime -> RuntimeServiceClient;
     traces -> TraceServiceClient;
+    port_forward -> PortForwardServiceClient;
     events -> EventServiceClient;
     /// Images of the connected node.
     images -> ImageServiceClient;
@@ -190,7 +192,12 @@ impl Client {
                 return Err(Error::usage("--host", why));
             }
         };
-        Ok(Self { channel, uri, typed: None, node })
+        Ok(Self { channel, connection: Arc::new(connection.clone()), typed: None, node })
+    }
+
+    /// Returns a client with a connection of its own, for more open calls than one connection takes.
+    pub async fn another(&self) -> Result<Self, Error> {
+        Ok(Self { channel: Self::connect(&self.connection).await?.channel, ..self.clone() })
     }
 
     /// Returns a client for the node with this ID, through the same manager.
@@ -206,14 +213,16 @@ impl Client {
 
     /// Returns a client of the daemon on this socket, which connects on first use.
     pub fn local(socket: &Path) -> Self {
-        let (channel, uri) =
-            (weft_identity::inner_channel(socket), format!("unix://{}", socket.display()));
-        Self { channel, uri, typed: None, node: TargetNode::default() }
+        let host = format!("unix://{}", socket.display());
+        let connection =
+            Connection { host, tls_ca: None, tls_cert: None, tls_key: None, node: None };
+        let channel = weft_identity::inner_channel(socket);
+        Self { channel, connection: Arc::new(connection), typed: None, node: TargetNode::default() }
     }
 
     /// Returns whether the daemon runs on this host.
     pub fn is_local(&self) -> bool {
-        self.uri.starts_with("unix://")
+        self.connection.host.starts_with("unix://")
     }
 
     /// Sets the command line as typed, for hints that suggest running it on another node.
@@ -262,7 +271,7 @@ impl Client {
     /// Converts a status into an error, distinguishing a lost connection.
     pub fn refused(&self, what: &str, status: &Status) -> Error {
         match transport_reason(status) {
-            Some(why) => Error::unreachable(&self.uri, why),
+            Some(why) => Error::unreachable(&self.connection.host, why),
             // A status that the daemon has sent has no source.
             None if std::error::Error::source(status).is_some() => {
                 Error::refused(what, "lost the connection to the daemon")

@@ -17,6 +17,7 @@ pub mod network;
 pub mod node;
 pub mod plugin;
 pub mod policy;
+pub mod port_forward;
 pub mod private;
 pub mod rollout;
 pub mod run;
@@ -128,6 +129,8 @@ pub enum Command {
     Ps(container::PsArgs),
     /// Show each hop of a connection, and where it stops
     Trace(trace::TraceArgs),
+    /// Forward ports of this host to a task on any node
+    PortForward(port_forward::PortForwardArgs),
     /// Display a live view of the cluster, or a container's processes
     Top(runtime::TopArgs),
     /// Show events as they happen

@@ -33,6 +33,7 @@ mod notices;
 pub mod overview;
 pub mod plugin;
 pub mod policy;
+mod port_forward;
 pub mod prune;
 pub mod prune_filter;
 pub mod publish;
@@ -173,6 +174,7 @@ pub async fn run(client: &Client, command: Command, context: &mut Context<'_>) -
         Command::System(SystemCommand::Prune(args)) => prune::system(client, &args, context).await,
         Command::System(SystemCommand::Info(args)) => info::info(client, &args, context).await,
         Command::Trace(args) => trace::trace(client, &args, context).await,
+        Command::PortForward(args) => port_forward::run(client, &args, context).await,
         Command::Top(args) if args.container.is_none() => overview::top(client, context).await,
         Command::Top(args) => runtime::top(client, args, context).await,
         Command::Events(args) | Command::System(SystemCommand::Events(args)) => {
