@@ -34,7 +34,10 @@ pub fn spared_channel(live: &LiveIdentity, address: SocketAddr) -> Channel {
     let endpoint = endpoint.http2_keep_alive_interval(KEEPALIVE.0).keep_alive_timeout(KEEPALIVE.1);
     endpoint.connect_with_connector_lazy(service_fn(move |_: Uri| {
         let private = live.private_paths().get(&address).map(|(node, at)| (*at, Some(*node)));
-        let ways = private.into_iter().chain([(address, None)]);
+        let ways = private.into_iter().chain([(address, None)]).flat_map(|(to, node)| {
+            let ports = live.extra_port().into_iter().chain([to.port()]);
+            ports.map(move |port| (SocketAddr::new(to.ip(), port), node))
+        });
         let attempts =
             select_ok(ways.map(|(to, node)| Box::pin(dial(connector.clone(), to, node))));
         async move {
