@@ -23,7 +23,8 @@ pub(super) fn read(node: &Node) -> Result<Option<Vm>> {
     };
     let arch = arch(node, system)?;
     let packages = node.items_of("packages").iter().map(|item| item.parse(package));
-    let packages = packages.collect::<Result<_>>()?;
+    let hint = "use a list such as [curl, tcpdump]";
+    let packages = packages.collect::<Result<_>>().map_err(|error| error.hint(hint))?;
     Ok(Some(Vm {
         image: Recipe { system, arch, kernel: kernel(node, arch)?, packages },
         memory_mib: value(node, "memory", memory, "use a size such as 512m or 2g")?
