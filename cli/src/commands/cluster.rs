@@ -171,7 +171,13 @@ async fn update(client: &Client, args: &UpdateArgs, context: &mut Context<'_>) -
         request_id: request_id(),
         ..Default::default()
     };
-    call!(client, "cluster update", cluster.update(request))?;
+    let answer = call!(client, "cluster update", cluster.update(request))?;
+    // A leader of an earlier release ignores the field.
+    let is_allowed = answer.cluster.and_then(|it| it.spec).is_some_and(|spec| spec.allow_faults);
+    if args.allow_faults == Some(true) && !is_allowed {
+        let why = "the leader runs an older version of Weft without faults";
+        return Err(CliError::refused("cluster update", why).or_hint("upgrade Weft on all nodes"));
+    }
     context.line("Cluster updated.")?;
     match args.autolock {
         Some(true) => autolock::show_key(client, context).await,
