@@ -1,6 +1,7 @@
 //! gRPC statuses for errors of the store.
 
 use tonic::{Code, Status};
+use weft_model::{fault::FaultId, spec::Role};
 use weft_proto::convert::status::{RETRY, hinted, no_quorum, no_quorum_with_hint, outcome_unknown};
 
 use super::Core;
@@ -71,6 +72,10 @@ pub(crate) fn no_leader(core: &Core) -> Status {
             let lost = format!(
                 "the quorum is lost: {needed} of {voters} managers are needed, and these do not answer: {missing}"
             );
+            if let Some(id) = cutting_fault(core) {
+                let hint = format!("weft fault rm {id}");
+                return no_quorum_with_hint(format!("{lost}; fault {id} is in force"), &hint);
+            }
             return match clock {
                 Some(why) => no_quorum_with_hint(format!("{lost}; {why}"), SET_CLOCKS),
                 None => no_quorum(lost),
@@ -79,4 +84,19 @@ pub(crate) fn no_leader(core: &Core) -> Status {
         "no leader: an election is in progress".to_owned()
     };
     hinted(Code::Unavailable, message, Some(RETRY))
+}
+
+/// Returns a fault in force between this manager and another one.
+fn cutting_fault(core: &Core) -> Option<FaultId> {
+    let state = core.store.view();
+    let managers = || state.nodes().filter(|node| node.spec.role == Role::Manager);
+    let mut faults = state.faults().filter(|fault| {
+        let affects = |other| {
+            fault.spec.affects_nodes(core.node, other) || fault.spec.affects_nodes(other, core.node)
+        };
+        managers().any(|other| affects(other.id))
+    });
+    let lasts =
+        |id| core.faults.end(&state, id, core.clock.now()).is_some_and(|end| !end.has_passed());
+    faults.find(|fault| lasts(fault.id)).map(|fault| fault.id)
 }

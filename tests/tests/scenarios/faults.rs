@@ -123,7 +123,8 @@ fn faults_follow_services_and_end_on_time() {
         "{} || exit 7",
         n1.weft_argv(&["exec", web.id(), "peer", "tcp", "db", "80"]).join(" ")
     );
-    n1.weft(&[&run[..], &[&script]].concat()).refused(7, &[]);
+    let ran = n1.weft(&[&run[..], &[&script]].concat());
+    assert_eq!(ran.code, 7, "{ran}");
     weft(&lab, "fault ls -q").is("").expect("the fault ends with the command");
 
     // A slot stays cut off when its task is replaced and moves, and a new task cannot send first.
@@ -207,6 +208,10 @@ fn partition_of_nodes_is_renewed_and_removed_from_the_side_that_is_cut_off() {
     });
     stays("the new leader keeps the fault", Duration::from_secs(2), || {
         n1.cli("fault ls -q").is("f2")
+    });
+    n1.eventually("errors blame the fault", 30, |host| {
+        let top = host.cli("top");
+        if top.stderr.contains("hint: weft fault rm f2") { Ok(()) } else { Err(top.to_string()) }
     });
     let removed = n1.cli("fault rm f2");
     assert_eq!((removed.ok().as_str(), removed.stderr.as_str()), ("f2", ""));

@@ -1,20 +1,17 @@
 //! The start of a fault: the leader stores it, the nodes get it with their assignments, and only
 //! then this manager gives it an end, which puts it in force.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, time::Duration};
 
 use tokio::time::timeout;
 use tonic::{Code, Status};
-use weft_model::{
-    NodeId,
-    fault::{Fault, FaultId},
-};
+use weft_model::{NodeId, fault::Fault};
 use weft_proto::{
     convert::{
         details::with_reason,
         fault::duration_of,
         reason::Reason,
-        status::{RETRY, hinted, invalid, outcome_unknown},
+        status::{hinted, invalid, outcome_unknown},
     },
     v1::{AddFaultRequest, AddFaultResponse, fault_sync_service_client::FaultSyncServiceClient},
 };
@@ -36,7 +33,10 @@ pub(super) async fn add(
     let core = &manager.core;
     let duration = duration_of(request.duration.as_ref()).map_err(|error| invalid(&error))?;
     let AddFaultResponse { fault, mut warnings } = store_at_leader(manager, request).await?;
-    let fault = stored(core, &fault.unwrap_or_default().id).await?;
+    let name = fault.unwrap_or_default().id;
+    let id = name.parse().map_err(|_| Status::internal("the leader has named no fault"))?;
+    sync::await_stored(core, id).await?;
+    let fault = find(core, &core.store.view(), &name)?;
     match begin(core, &fault, duration).await {
         Ok(more) => warnings.extend(more),
         Err(why) => {
@@ -81,21 +81,6 @@ async fn store_at_leader(
     }
 }
 
-/// Waits until this manager has applied the addition of a fault, and returns it.
-async fn stored(core: &Core, text: &str) -> Result<Arc<Fault>, Status> {
-    let id: FaultId =
-        text.parse().map_err(|_| Status::internal("the leader has named no fault"))?;
-    let mut changes = core.store.watch();
-    let applied = changes.wait_for(|_| {
-        let state = core.store.view();
-        state.fault(id).is_some() || state.has_removed_fault(id)
-    });
-    if timeout(CONFIRMATION, applied).await.is_err() {
-        return Err(hinted(Code::Unavailable, "this manager is behind the leader", Some(RETRY)));
-    }
-    find(core, &core.store.view(), text)
-}
-
 /// Puts a fault in force, and returns warnings. Fails with the reason to withdraw it.
 async fn begin(core: &Core, fault: &Fault, duration: Duration) -> Result<Vec<String>, String> {
     let (id, needs_all) = (fault.id, fault.spec.is_between_nodes());
@@ -114,10 +99,12 @@ async fn begin(core: &Core, fault: &Fault, duration: Duration) -> Result<Vec<Str
     if end_of(core, &core.store.view(), id).is_none() {
         if needs_all {
             // Assignments do not cross a partition.
-            core.faults.wait(CONFIRMATION, || missing(0).is_empty()).await;
-            Some(missing(0))
-                .filter(|it| !it.is_empty())
-                .map_or(Ok(()), |it| Err(unanswered(&it)))?;
+            let known = core.faults.wait(CONFIRMATION, || missing(0).is_empty());
+            tokio::join!(known, sync::introduce(core, fault));
+            let unaware = missing(0);
+            if !unaware.is_empty() {
+                return Err(unanswered(&unaware));
+            }
         }
         sync::announce(core, vec![(id, End::after(1, duration))], "").await;
     }

@@ -4,18 +4,24 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use tokio::time::{sleep, timeout};
-use tonic::{Request, Response, transport::Channel};
+use tonic::{Code, Request, Response, Status, transport::Channel};
 use weft_identity::spared_channel;
-use weft_model::{fault::FaultId, spec::Role};
+use weft_model::{
+    fault::{Fault, FaultId},
+    spec::Role,
+};
 use weft_proto::{
-    convert::fault::time_left,
+    convert::{
+        fault::time_left,
+        status::{RETRY, hinted},
+    },
     v1::{
         self, fault_sync_service_client::FaultSyncServiceClient,
         fault_sync_service_server::FaultSyncService,
     },
 };
 
-use super::{end_of, store};
+use super::{CONFIRMATION, end_of, store};
 use crate::{
     api::{Answer, Api, calling_node},
     fault_board::End,
@@ -64,10 +70,15 @@ impl FaultSyncService for Api {
         &self,
         request: Request<v1::AnnounceFaultsRequest>,
     ) -> Answer<v1::AnnounceFaultsResponse> {
+        let core = &self.manager()?.core;
         let v1::AnnounceFaultsRequest { ends, request_id } = request.into_inner();
+        let (new, ends): (Vec<_>, Vec<_>) = ends.iter().partition(|end| end.serial == 0);
         let ends =
             ends.iter().map(|end| (FaultId(end.fault), End::after(end.serial, time_left(end))));
-        self.manager()?.core.faults.set(&ends.collect::<Vec<_>>(), &request_id);
+        core.faults.set(&ends.collect::<Vec<_>>(), &request_id);
+        for fault in new {
+            await_stored(core, FaultId(fault.fault)).await?;
+        }
         Ok(Response::new(v1::AnnounceFaultsResponse {}))
     }
 
@@ -108,6 +119,30 @@ pub(super) async fn announce(core: &Core, ends: Vec<(FaultId, End)>, request: &s
         tokio::spawn(core.closing.clone().run_until_cancelled_owned(telling))
     });
     let _ = timeout(ANNOUNCE_WAIT, join_all(told.collect::<Vec<_>>())).await;
+}
+
+/// Waits until the managers that a fault names have it in their states. One that is cut off without
+/// it could not list or remove it.
+pub(super) async fn introduce(core: &Core, fault: &Fault) {
+    let state = core.store.view();
+    let named = state.nodes_of_fault(&fault.spec).into_iter().filter_map(|id| state.node(id));
+    let others = named.filter(|it| it.spec.role == Role::Manager && it.id != core.node);
+    let told = others.map(|node| {
+        let channel = spared_channel(&core.identity, node.description.address);
+        tell(channel, vec![(fault.id, End::after(0, Duration::ZERO))], String::new())
+    });
+    let _ = timeout(CONFIRMATION, join_all(told.collect::<Vec<_>>())).await;
+}
+
+/// Waits until this manager has applied the addition of a fault.
+pub(super) async fn await_stored(core: &Core, id: FaultId) -> Result<(), Status> {
+    let mut changes = core.store.watch();
+    let applied = changes.wait_for(|_| {
+        let state = core.store.view();
+        state.fault(id).is_some() || state.has_removed_fault(id)
+    });
+    let behind = |_| hinted(Code::Unavailable, "this manager is behind the leader", Some(RETRY));
+    timeout(CONFIRMATION, applied).await.map(drop).map_err(behind)
 }
 
 async fn tell(channel: Channel, ends: Vec<(FaultId, End)>, request_id: String) {

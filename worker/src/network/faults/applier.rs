@@ -87,16 +87,17 @@ impl Applier {
             let mut error = String::new();
             if let Some(end) = end_of(ledger, wanted) {
                 for place in wanted.flows.keys() {
-                    // The new impairment takes over the table of an earlier one.
-                    let earlier = stopped.get_mut(place).and_then(|all| all.remove(&id));
-                    earlier.into_iter().for_each(Impairment::leave);
-                    error.extend(
-                        applied
-                            .write(wanted, place, end)
-                            .err()
-                            .filter(|_| error.is_empty())
-                            .map(|it| it.to_string()),
-                    );
+                    // The new impairment takes over the table of an earlier one, with its counter.
+                    if let Some(mut earlier) =
+                        stopped.get_mut(place).and_then(|all| all.remove(&id))
+                    {
+                        let dropped = earlier.counters().unwrap_or_default().dropped;
+                        applied.past.dropped = applied.past.dropped.saturating_sub(dropped);
+                        earlier.leave();
+                    }
+                    if let Err(refusal) = applied.write(wanted, place, end) {
+                        error = refusal.to_string();
+                    }
                 }
             }
             let (serial, ends) = (entry.map_or(0, |it| it.serial), entry.map(|it| it.ends));
