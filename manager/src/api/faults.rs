@@ -73,8 +73,11 @@ impl FaultService for Api {
         let duration = fault::duration_of(request.duration.as_ref()).map_err(|it| invalid(&it))?;
         let state = core.store.view();
         let found = find(core, &state, &request.fault)?;
-        let end = end_of(core, &state, found.id).filter(|end| !end.has_passed());
-        let serial = end.ok_or_else(|| Status::unavailable("the fault has not begun"))?.serial + 1;
+        // After a restart this manager may have missed ends that the nodes have.
+        let applied = core.faults.heard(found.id).into_values().map(|heard| heard.report.serial);
+        let known = applied.chain(end_of(core, &state, found.id).map(|end| end.serial));
+        let newest = known.filter(|serial| (1..REMOVED - 1).contains(serial)).max();
+        let serial = newest.ok_or_else(|| Status::unavailable("the fault has not begun"))? + 1;
         sync::announce(core, vec![(found.id, End::after(serial, duration))], "").await;
         refresh(core, std::slice::from_ref(&found)).await;
         Ok(Response::new(v1::RenewFaultResponse { fault: Some(shown(core, &state, &found)) }))

@@ -35,7 +35,7 @@ pub(super) fn row(fault: &v1::Fault) -> Row {
     let seconds =
         time_left(fault).map(|left| Duration::from_secs(left.as_secs_f64().ceil() as u64));
     let left =
-        seconds.map_or("starting".to_owned(), |left| time::go_duration(left.as_nanos() as i128));
+        seconds.map_or("unknown".to_owned(), |left| time::go_duration(left.as_nanos() as i128));
     let mut row = Row::new([
         ("ID", fault.id.clone()),
         ("From", side(&spec.sources)),
