@@ -9,19 +9,18 @@ use std::ops::RangeInclusive;
 
 use futures::future::select_ok;
 use hyper_util::rt::TokioIo;
-use rustls::pki_types::ServerName;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
-use tonic::transport::{Channel, Endpoint, Uri};
+use tonic::transport::{Channel, Uri};
 use tower::service_fn;
 use weft_model::NodeId;
 
 use super::config::client_config;
-use super::connect::{KEEPALIVE, with_windows};
-use super::dial::{CONNECT_TIMEOUT, limit_segments};
+use super::connect::{KEEPALIVE, endpoint};
+use super::dial::{CONNECT_TIMEOUT, handshake, limit_segments};
 use super::live::LiveIdentity;
-use super::peer::{Peer, Role};
+use super::peer::Peer;
 
 /// Source ports of these connections. The kernel gives no other connection a privileged port, and
 /// IANA has assigned none of them.
@@ -30,9 +29,7 @@ pub const SPARED_PORTS: RangeInclusive<u16> = 920..=951;
 /// Like [`channel`](super::channel), from one of [`SPARED_PORTS`].
 pub fn spared_channel(live: &LiveIdentity, address: SocketAddr) -> Channel {
     let (connector, live) = (TlsConnector::from(client_config(live)), live.clone());
-    let endpoint = with_windows(Endpoint::from_static("http://manager"));
-    let endpoint = endpoint.http2_keep_alive_interval(KEEPALIVE.0).keep_alive_timeout(KEEPALIVE.1);
-    endpoint.connect_with_connector_lazy(service_fn(move |_: Uri| {
+    endpoint(&address.into(), KEEPALIVE).connect_with_connector_lazy(service_fn(move |_: Uri| {
         let private = live.private_paths().get(&address).map(|(node, at)| (*at, Some(*node)));
         let ways = private.into_iter().chain([(address, None)]).flat_map(|(to, node)| {
             let ports = live.extra_port().into_iter().chain([to.port()]);
@@ -53,8 +50,9 @@ async fn dial(
     address: SocketAddr,
     node: Option<NodeId>,
 ) -> io::Result<TlsStream<TcpStream>> {
-    let name = ServerName::try_from(Role::Manager.name()).map_err(io::Error::other)?;
-    let stream = connector.connect(name, connect(address).await?).await?;
+    let stream = handshake(&connector, &address.into(), connect(address).await?)
+        .await
+        .map_err(io::Error::other)?;
     let peer = || Peer::from_der(stream.get_ref().1.peer_certificates()?.first()?).ok();
     match node.is_none_or(|node| peer().is_some_and(|peer| peer.node_id == node.to_string())) {
         true => Ok(stream),

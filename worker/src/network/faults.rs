@@ -96,7 +96,8 @@ impl Faults {
             .items
             .others()
             .range(Key::Fault(FaultId(0))..=Key::Fault(FaultId(u64::MAX)));
-        let extra_port = None;
+        let extra_port =
+            self.contacts.borrow().identity.as_ref().and_then(LiveIdentity::extra_port);
         let wanted = Vec::from_iter(items.filter_map(|entry| {
             let (Key::Fault(id), Item::Fault(item)) = entry else { return None };
             let flows = flows::of(item, index, desired, extra_port);

@@ -72,7 +72,8 @@ impl FaultSyncService for Api {
     ) -> Answer<v1::AnnounceFaultsResponse> {
         let core = &self.manager()?.core;
         let v1::AnnounceFaultsRequest { ends, request_id } = request.into_inner();
-        let (new, ends): (Vec<&v1::FaultEnd>, Vec<_>) = ends.iter().partition(|end| end.serial == 0);
+        let (new, ends): (Vec<&v1::FaultEnd>, Vec<_>) =
+            ends.iter().partition(|end| end.serial == 0);
         let ends =
             ends.iter().map(|end| (FaultId(end.fault), End::after(end.serial, time_left(end))));
         core.faults.set(&ends.collect::<Vec<_>>(), &request_id);
