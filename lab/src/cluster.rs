@@ -1,6 +1,6 @@
 //! Makes a cluster of a lab's nodes, with the commands that a user would type.
 
-use std::{io, process::Stdio, time::Duration};
+use std::{io, path::Path, process::Stdio, time::Duration};
 
 use crate::{
     error::{About as _, Error, Result},
@@ -87,7 +87,10 @@ fn allow_faults(lab: &Lab, founder: &Node<'_>) -> Result<Vec<String>> {
 pub(crate) fn deploy(lab: &Lab, stack: &Stack) -> Result {
     let what = format!("stack {}", stack.name);
     let mut command = lab.entry()?.client();
-    command.args(["stack", "deploy", "--quiet", "--compose-file"]).arg(&stack.file);
+    // The flag takes a comma for the end of a path, and the directory may have one.
+    command.current_dir(stack.file.parent().unwrap_or(&stack.file));
+    let file = Path::new(".").join(stack.file.file_name().unwrap_or_default());
+    command.args(["stack", "deploy", "--quiet", "--compose-file"]).arg(file);
     // The reasons why tasks do not start take many lines, which the user should see.
     command.arg(&stack.name).stdin(Stdio::null()).stdout(Stdio::null()).stderr(io::stderr());
     match command.status().about(&what)?.success() {

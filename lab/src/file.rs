@@ -174,6 +174,9 @@ fn images(root: &Node, directory: &Path, unchecked: &mut Vec<Unchecked>) -> Resu
 
 fn stack((name, place): (&str, &Node)) -> Result<Stack> {
     let file = existing(place, place.text().into())?;
+    if file.file_name().is_some_and(|name| name.as_encoded_bytes().contains(&b',')) {
+        return Err(place.diagnostic("the name of a stack file has a comma").hint("rename it"));
+    }
     Ok(Stack { name: name.to_owned(), file, place: place.clone() })
 }
 

@@ -78,10 +78,11 @@ fn parsed(words: impl IntoIterator<Item = OsString>) -> Result<Cli, String> {
 
 /// Checks a stack file as its deployment would, and adds its images.
 fn stack(helper: &Helper, stack: &Stack, images: &mut Images) -> Result {
-    let words = ["stack", "deploy", &stack.name, "--compose-file"].map(OsString::from);
-    let cli = parsed(words.into_iter().chain([stack.file.clone().into()]));
+    let cli = parsed(["stack", "deploy", &stack.name, "--compose-file=-"].map(OsString::from));
     let command = cli.map_err(|why| stack.place.diagnostic(why))?.command;
-    let Command::Stack(StackCommand::Deploy(args)) = command else { return Ok(()) };
+    let Command::Stack(StackCommand::Deploy(mut args)) = command else { return Ok(()) };
+    // The flag would split the path at its commas.
+    args.files.compose_file = vec![stack.file.clone()];
     // The deployment prints the warnings.
     let deployment = files::read_deployment(&args, &mut Vec::new())?;
     for image in deployment.request.services.iter().map(image_of) {
