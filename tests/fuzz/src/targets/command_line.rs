@@ -21,6 +21,12 @@ pub fn values(input: &[u8]) {
     if let Ok(near) = text.parse::<weft_model::spec::Near>() {
         assert_eq!(near.to_string().parse(), Ok(near));
     }
+    if let Ok(loss) = text.parse::<weft_model::fault::Loss>() {
+        assert_eq!(loss.to_string().parse(), Ok(loss));
+    }
+    if let Ok(rate) = text.parse::<weft_model::fault::Rate>() {
+        assert_eq!(rate.to_string().parse(), Ok(rate));
+    }
     if let Ok((key, value)) = values::label(text) {
         assert!(!key.is_empty() && key.len() + value.len() <= text.len());
     }
