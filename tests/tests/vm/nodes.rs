@@ -123,9 +123,6 @@ fn commands_have_input_output_exit_code_and_terminal() {
 fn manages_a_cluster(system: &str) {
     let (lab, image) = (Lab::new(), tempfile::tempdir().expect("a directory"));
     fs::copy("/bin/busybox", image.path().join("busybox")).expect("busybox-static");
-    let mut tar = Command::new("tar");
-    Output::of(tar.arg("-cf").arg(lab.path("root.tar")).arg("-C").arg(image.path()).arg("."), &[])
-        .ok();
     let (image, command) = (image.path().display(), "/busybox httpd -f -h /etc");
     let web = format!("image: 'rootfs:{image}', command: {command}, stop_grace_period: 1s");
     lab.write("shop.yml", &format!("services: {{web: {{{web}, deploy: {{mode: global}}}}}}"));
@@ -143,10 +140,12 @@ fn manages_a_cluster(system: &str) {
         })
     };
     works();
+    // The lab loads its images in the same way, through the VM's socket on this machine.
+    lab.sh("n2", "weft commit $(weft ps -q) small; weft save -o small.tar small").ok();
     let host = lab.run(&["ls", "--format", "{{.Host}}"]).ok();
-    let mut import = Command::new(weft_tests::weft_binary());
-    import.args(["-H", host.lines().next().expect("a node"), "import"]);
-    Output::of(import.arg(lab.path("root.tar")).arg("small"), &["import"]).ok();
+    let mut load = Command::new(weft_tests::weft_binary());
+    load.args(["-H", host.lines().next().expect("a node"), "load", "--input"]);
+    Output::of(load.arg(lab.path("small.tar")), &["load"]).ok();
 
     let ping = || lab.sh("vm1", "busybox ping -c 1 -W 2 n2");
     lab.run(&["cut", "vm1"]).ok();
