@@ -22,6 +22,14 @@ use crate::{
 };
 
 pub async fn run(client: &Client, command: FaultCommand, context: &mut Context<'_>) -> Result {
+    let is_local = matches!(
+        command,
+        FaultCommand::Ls { local: true, .. } | FaultCommand::Rm(FaultRmArgs { local: true, .. })
+    );
+    if is_local && client.has_target_node() {
+        let error = CliError::usage("--local", "cannot be combined with --node");
+        return Err(error.or_hint("run the command on that node"));
+    }
     match command {
         FaultCommand::Add(args) => add(client, args, context).await,
         FaultCommand::Run(args) => run::run(client, args, context).await,

@@ -13,7 +13,8 @@ const BAD: &[(&str, i32, &[&str])] = &[
     ("--from web --to n2 --partition", 1, &["node=n2"]),
     ("--from label=a --to db --partition", 1, &["SERVICE.SLOT"]),
     ("--from db.0 --to db --partition", 1, &["no such slot"]),
-    ("--from db.1 --to db.1 --partition", 1, &["must differ"]),
+    ("--from db.1 --to 1.db --partition", 1, &["must differ"]),
+    ("--from web --to 10.0.0.1 --partition", 1, &["10.0.0.1", "an address"]),
     ("--from web --to db", 2, &["--partition"]),
     ("--from web --to db --partition --delay 1s", 2, &["--delay"]),
     ("--from web --to db --loss 0", 1, &["change nothing"]),
@@ -75,6 +76,8 @@ fn faults_follow_services_and_end_on_time() {
     for (flags, code, expected) in BAD {
         weft(&lab, &format!("fault add {flags}")).refused(*code, expected);
     }
+    weft(&lab, "fault run --from web --to bd --partition -- true").refused(125, &["bd"]);
+    weft(&lab, "fault rm --local --node n2").refused(2, &["--node"]);
     weft(&lab, "fault ls -q").is("").expect("refused faults leave nothing");
 
     // A fault is in force when `add` returns, and over when `rm` does.
@@ -230,7 +233,7 @@ fn partition_of_nodes_is_renewed_and_removed_from_the_side_that_is_cut_off() {
     let listed = n1.eventually("the manager knows of it", 30, |host| {
         Some(host.cli("fault ls")).filter(|it| !it.stderr.is_empty()).ok_or("no warning".to_owned())
     });
-    assert!(listed.stderr.contains("n2: removed on this node"), "{listed}");
+    assert!(listed.stderr.contains("n2: removed there"), "{listed}");
     n1.cli("fault rm --all").ok();
     has_nothing_left(n1, &n1.container("clients-sealed"));
 

@@ -76,7 +76,7 @@ impl Finding {
     }
 }
 
-/// Interprets the facts. The worst findings come first.
+/// Interprets the facts. Faults come first, because they explain other findings, and then the worst.
 pub fn examine(facts: &Facts) -> Vec<Finding> {
     let mut findings = host::examine(facts);
     findings.extend(firewall::examine(facts));
@@ -95,7 +95,7 @@ pub fn examine(facts: &Facts) -> Vec<Finding> {
             "systemctl start weft, or: weft daemon",
         )),
     }
-    findings.sort_by_key(|finding| Reverse(finding.severity));
+    findings.sort_by_key(|finding| (finding.check != "faults", Reverse(finding.severity)));
     findings
 }
 

@@ -25,7 +25,7 @@ use crate::{
         Context,
         notices::{print_notices, warn},
     },
-    error::{CliError, Result},
+    error::{CliError, EXIT_DAEMON, Result},
 };
 
 /// Time for which the fault outlasts this process, and the interval at which it is renewed.
@@ -40,7 +40,12 @@ pub(super) async fn run(client: &Client, args: FaultRunArgs, context: &mut Conte
     let mut signals =
         Signals::new().map_err(|source| CliError::io("cannot handle signals", source))?;
     let first = args.duration.map_or(LEASE, |limit| limit.min(LEASE));
-    let id = begin(client, "fault run", args.fault, Some(first), context).await?.id;
+    let begun = begin(client, "fault run", args.fault, Some(first), context).await;
+    // A script must be able to tell this from a failure of its command.
+    let id = begun.map(|fault| fault.id).map_err(|error| {
+        error.report(context.err);
+        CliError::Exit(EXIT_DAEMON)
+    })?;
     let until = args.duration.map(|limit| Instant::now() + limit);
     let (program, arguments) = args.command.split_first().expect("clap requires a command");
     let ended = async {

@@ -1,6 +1,6 @@
 //! The services, tasks and nodes that a new fault names.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, net::IpAddr};
 
 use tonic::Status;
 use weft_model::{
@@ -40,14 +40,22 @@ pub(super) fn resolve(
 }
 
 fn service(state: &State, field: &Field, text: &str) -> Result<Party, Status> {
-    let split = text.rsplit_once('.').filter(|_| state.service_named(text).is_none());
-    let split = split.and_then(|(name, slot)| Some((name, Some(slot.parse::<u32>().ok()?))));
-    let (name, slot) = split.unwrap_or((text, None));
+    // A task has the names `web.1` and `1.web`.
+    let splits = [text.rsplit_once('.'), text.split_once('.').map(|(slot, name)| (name, slot))];
+    let split = splits
+        .into_iter()
+        .flatten()
+        .find_map(|(name, slot)| Some((name, slot.parse::<u32>().ok()?)));
+    let split = split.filter(|_| state.service_named(text).is_none());
+    let (name, slot) = split.map_or((text, None), |(name, slot)| (name, Some(slot)));
     let wrong =
         |why: &str, hint: String| invalid(&Invalid::new(field.clone(), text, why).hint(hint));
     let service = resolve::service(state, name).map_err(|status| {
         match state.nodes().any(|node| node.description.hostname == text) {
             true => wrong("is a node, not a service", format!("write node={text}")),
+            false if text.parse::<IpAddr>().is_ok() => {
+                wrong("is an address, not a service", "weft service ls".to_owned())
+            }
             false => status,
         }
     })?;
@@ -55,7 +63,9 @@ fn service(state: &State, field: &Field, text: &str) -> Result<Party, Status> {
     if slot == Some(0)
         || slot.is_some() && matches!(service.spec.mode, Mode::Global | Mode::GlobalJob)
     {
-        return Err(wrong("the service has no such slot", format!("weft service ps {name}")));
+        let hint =
+            "slots count from 1; a global service has none, but node=NAME selects a node's tasks";
+        return Err(wrong("the service has no such slot", hint.to_owned()));
     }
     Ok(Party::Service { name, slot })
 }
@@ -64,7 +74,7 @@ fn service(state: &State, field: &Field, text: &str) -> Result<Party, Status> {
 pub(super) fn check_distinct(spec: &FaultSpec) -> Result<(), Invalid> {
     let is_one = |party: &Party| !matches!(party, Party::Service { slot: None, .. });
     if spec.from == spec.to && spec.from.len() == 1 && spec.from.iter().all(is_one) {
-        return Err(Invalid::new(Field::FaultTarget, "", "must differ from the source"));
+        return Err(Invalid::new(Field::FaultTarget, "the source itself", "must differ"));
     }
     Ok(())
 }

@@ -105,7 +105,7 @@ fn report((fault, counters): (LocalFault, v1::FaultCounters)) -> (LocalFault, v1
         serial: fault.serial,
         active: fault.error.is_empty() && !fault.time_left().is_zero(),
         error: if fault.serial == REMOVED {
-            "removed on this node".to_owned()
+            "removed there with --local".to_owned()
         } else {
             fault.error.clone()
         },
