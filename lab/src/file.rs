@@ -160,7 +160,7 @@ fn images(root: &Node, directory: &Path, unchecked: &mut Vec<Unchecked>) -> Resu
     for item in root.items_of("images") {
         let text = item.text();
         if text.starts_with(['.', '/']) || ARCHIVE_ENDINGS.iter().any(|it| text.ends_with(it)) {
-            images.archives.push(existing(item, directory.join(text))?);
+            images.archives.push(existing(item, directory.join(text).components().collect())?);
         } else if text.starts_with("rootfs:") || text.starts_with("oci:") {
             let hint = "name it only where it is used; a VM gets it from a stack, or with `files`";
             return Err(item.diagnostic("a directory need not be loaded").hint(hint));

@@ -69,7 +69,7 @@ impl Lab {
     }
 
     /// Returns whether the lab was completed, and has not ended with the machine since.
-    pub(crate) fn is_up(&self) -> bool {
+    pub fn is_up(&self) -> bool {
         self.dir().join(READY).exists() && self.switch().is_ok()
     }
 

@@ -143,8 +143,9 @@ impl Node<'_> {
         site.lan.connect(&self.plan.link(), namespaces.pid(), "eth0", self.plan.address)?;
         let mut daemon =
             namespaces.detached(&self.cgroups.child("daemon").create()?, &self.daemon());
+        let earlier = fs::metadata(self.log()).map_or(0, |log| log.len());
         let child = self.spawn(&mut daemon).about(self.what())?;
-        self.wait_for_daemon(child)
+        self.wait_for_daemon(child, earlier as usize)
     }
 
     /// Shuts the node down as a service manager would: the daemon first, then all other processes.
@@ -221,7 +222,8 @@ impl Node<'_> {
         Ok(child)
     }
 
-    fn wait_for_daemon(&self, mut daemon: Child) -> Result {
+    /// `earlier` is the length of the log before this start.
+    fn wait_for_daemon(&self, mut daemon: Child, earlier: usize) -> Result {
         let socket = self.socket();
         let mut has_ended = || !matches!(daemon.try_wait(), Ok(None));
         let is_decided =
@@ -229,7 +231,14 @@ impl Node<'_> {
         if is_decided && self.weft(&["version"]).is_ok() {
             return Ok(());
         }
-        Err(self.failed_start(&String::from_utf8_lossy(&fs::read(self.log()).unwrap_or_default())))
+        let log = fs::read(self.log()).unwrap_or_default();
+        let mut error =
+            self.failed_start(&String::from_utf8_lossy(log.get(earlier..).unwrap_or(&[])));
+        let program = fs::read_link(self.program()).unwrap_or_default();
+        error
+            .hint
+            .get_or_insert(format!("check its settings and its program, {}", program.display()));
+        Err(error)
     }
 
     /// Returns the error at the end of the daemon's log.

@@ -51,7 +51,7 @@ pub fn run(args: &LabArgs) -> Result {
             Err(own_failure(CliError::io("lab exec", error)))
         }
         LabCommand::Cut { names } => change()?.cut(names).map_err(failed),
-        LabCommand::Heal { names } => change()?.heal(names).map_err(failed),
+        LabCommand::Heal { names } => heal(&change()?, names),
         LabCommand::Forget { sites } => change()?.forget(sites).map_err(failed),
         LabCommand::Stop { power: true, nodes } => {
             change()?.each(nodes, |node| node.power_off()).map_err(failed)
@@ -94,6 +94,9 @@ fn start_with_stacks(args: &LabArgs, saved: Option<&Path>) -> Result<(Started, V
         let hint = "use another --name, or add --no-context";
         return Err(CliError::refused(format!("lab {name}"), why).or_hint(hint));
     }
+    if Lab::open(&name).is_ok_and(|lab| lab.is_up()) {
+        check_origin(&name, &path, "give this one a `name` in its file, or use --name")?;
+    }
     let started = Lab::up(&name, &file).map_err(failed)?;
     if given.is_none() {
         note(&started.lab, ORIGIN, &std::path::absolute(path)?)?;
@@ -119,6 +122,10 @@ fn down(name: &str) -> Result {
     if let Some(Err(error)) = saved.map(|it| contexts::set_own(&it, name, &description(name), None))
     {
         warn(&format!("the lab's context is not removed: {error}"));
+    }
+    let others = Directory::names().map_err(failed)?;
+    if directory.is_none() && !others.is_empty() {
+        warn(&format!("other labs are up; choose one with --name: {}", others.join(", ")));
     }
     let text = if directory.is_some() { "is removed" } else { "is not up" };
     Ok(writeln!(io::stdout(), "Lab {name:?} {text}.")?)
@@ -156,8 +163,37 @@ fn name(args: &LabArgs) -> Result<String> {
             return Ok(name);
         }
     }
-    let named = if args.file.is_some() || path.exists() { check::name(&path)? } else { None };
-    Ok(named.unwrap_or_else(|| DEFAULT_NAME.to_owned()))
+    let named = if args.file.is_some() || path.exists() {
+        check::name(&path).map_err(|error| error.or_hint("name the lab with --name"))?
+    } else {
+        None
+    };
+    let name = named.unwrap_or_else(|| DEFAULT_NAME.to_owned());
+    if path.exists() {
+        check_origin(&name, &path, &format!("to act on that lab, add --name {name}"))?;
+    }
+    Ok(name)
+}
+
+/// Refuses a lab that another file has started, because two projects may use the same name.
+fn check_origin(name: &str, path: &Path, hint: &str) -> Result {
+    let origin = Directory::find(name).map_err(failed)?.and_then(|it| noted(&it, ORIGIN));
+    match origin.and_then(|origin| fs::canonicalize(origin).ok()) {
+        Some(other) if fs::canonicalize(path).ok().as_ref() != Some(&other) => {
+            let why = format!("it is already up, from another file: {}", other.display());
+            Err(CliError::refused(format!("lab {name}"), why).or_hint(hint))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn heal(lab: &Lab, names: &[String]) -> Result {
+    lab.heal(names).map_err(failed)?;
+    for node in lab.plan.nodes.iter().filter(|it| names.contains(&it.name) && lab.is_cut(it)) {
+        let site = &lab.plan.site_of(node).name;
+        warn(&format!("node {} stays cut off with its site {site}", node.name));
+    }
+    Ok(())
 }
 
 fn given(args: &LabArgs) -> Result<Option<String>> {

@@ -50,6 +50,13 @@ pub(super) fn read(
     }
     let mut nodes: Vec<NodePlan> = Vec::new();
     for ((name, node), number) in entries.iter().zip(1..) {
+        let taken = entries[..nodes.len()].iter().map(|(earlier, _)| *earlier);
+        if let Some(other) =
+            taken.chain(["localhost"]).find(|other| other.eq_ignore_ascii_case(name))
+        {
+            let error = node.diagnostic(format!("as a host name, it is the same as {other}"));
+            return Err(error.hint("rename the node"));
+        }
         let site = site_of(node, sites)?;
         let own = ["config", "state-dir", "run-dir", "node-name"];
         let daemon = flags(node, "daemon", "daemon", &own, unchecked)?;

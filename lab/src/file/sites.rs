@@ -19,6 +19,8 @@ use crate::{
 
 pub(super) const SITE: Shape = Object(&[
     ("nat subnet delay jitter loss rate", Text),
+    ("latency", Shape::Refused("use `delay`")),
+    ("bandwidth", Shape::Refused("use `rate`")),
     ("forward", List(&Text)),
     ("internet outside", OUTSIDE),
 ]);

@@ -107,6 +107,8 @@ fn mistakes_have_their_line_and_a_hint() {
         (node("daemon: {state-dir: /x}"), "the lab sets this"),
         (node("role: none, labels: [a=b]"), "only nodes of a cluster"),
         (top("  ../up: {}"), "invalid name"),
+        (top("  N1: {}"), "the same as n1"),
+        (site("latency: 1ms"), "use `delay`"),
         (top("  default: {}"), "a site has the same name"),
         (top("name: a/b"), "letters, digits"),
         (top("images: [gone.tar]"), "starts at the lab file"),

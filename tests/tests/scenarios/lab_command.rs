@@ -279,12 +279,16 @@ fn labs_leave_each_other_and_the_users_files_alone() {
     user.weft("lab up").ok();
     assert!(second.wait().expect("a child").success());
     user.weft("lab up").refused(1, &["already up"]);
+    user.write("twin.yml", &format!("name: {name}\nnodes: {{n9: {{}}}}"));
+    for verb in ["up", "down"] {
+        user.weft(&format!("lab {verb} -f twin.yml")).refused(1, &["another file", "lab.yml"]);
+    }
     assert_eq!(user.weft("context ls -q").ok(), format!("default\n{name}"));
     let labs = || user.weft("lab ls --format '{{.Lab}} {{.State}}'").ok();
     assert_eq!(labs(), format!("{name} running\n{other} running"));
     user.weft("lab start --program /bin/false n1").refused(1, &["it is running"]);
     user.weft("lab stop n1").ok();
-    user.weft("lab start --program /bin/false n1").refused(1, &["did not start"]);
+    user.weft("lab start --program /bin/false n1").refused(1, &["wrote no log", "/bin/false"]);
     assert_eq!(labs(), format!("{name} failed\n{other} running"));
     fs::remove_file(user.home.path().join("lab.yml")).expect("the file exists");
     user.weft("lab down").ok();
