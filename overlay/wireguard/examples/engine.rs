@@ -55,5 +55,6 @@ fn config(own: u8, lanes: u16) -> Config {
         identities: vec![identity],
         nodes: BTreeMap::from([(other.into(), node)]),
         networks: BTreeMap::from([(65536, Network { device: "wt010000".into(), members })]),
+        paths: None,
     }
 }

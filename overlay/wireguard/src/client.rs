@@ -1,11 +1,17 @@
 //! Client of the engine, used by the daemon.
 
-use std::{io, os::unix::net::UnixStream, path::Path, time::Duration};
+use std::{
+    io,
+    os::{fd::BorrowedFd, unix::net::UnixStream},
+    path::Path,
+    time::Duration,
+};
 
 use crate::{
-    Config, Status,
+    Config, Handover, Status,
     message::{self, Call, Request, Response, VERSION},
     server::SOCKET,
+    sys::send_descriptor,
 };
 
 /// Timeout for an answer; the engine needs milliseconds.
@@ -62,6 +68,13 @@ impl Client {
         }
     }
 
+    /// Hands a TLS connection with another node to the engine, which keeps a copy of `socket`.
+    pub fn adopt(&mut self, socket: BorrowedFd<'_>, handover: Handover) -> Result<(), ClientError> {
+        self.done(Call::Adopt(handover))?;
+        send_descriptor(&self.0, socket)?;
+        self.response().map(drop)
+    }
+
     /// Stops the engine. The TAP devices stay, because they belong to the daemon.
     pub fn stop(&mut self) -> Result<(), ClientError> {
         self.done(Call::Stop)
@@ -78,6 +91,10 @@ impl Client {
 
     fn call(&mut self, call: Call) -> Result<Response, ClientError> {
         message::write(&mut self.0, &Request { version: VERSION, call })?;
+        self.response()
+    }
+
+    fn response(&mut self) -> Result<Response, ClientError> {
         match message::read(&mut self.0)? {
             Response::Refused(reason) => Err(ClientError::Refused(reason)),
             response => Ok(response),

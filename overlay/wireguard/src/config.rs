@@ -2,31 +2,14 @@
 
 use std::{
     collections::BTreeMap,
-    fmt,
     net::{IpAddr, Ipv4Addr},
 };
 
-use boringtun::x25519::{PublicKey, StaticSecret};
 use serde::{Deserialize, Serialize};
 
+use crate::{Key, paths::Paths};
+
 pub type Mac = [u8; 6];
-
-/// A Curve25519 key, private or public.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Key(pub [u8; 32]);
-
-impl Key {
-    pub fn public(&self) -> Self {
-        Self(PublicKey::from(&StaticSecret::from(self.0)).to_bytes())
-    }
-}
-
-/// Hides the key: half of them are private.
-impl fmt::Debug for Key {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Key")
-    }
-}
 
 /// Complete configuration of the engine; it replaces the previous one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,6 +20,9 @@ pub struct Config {
     pub nodes: BTreeMap<u64, Node>,
     /// Encrypted networks present on this node, by their VXLAN network identifier (24 bits).
     pub networks: BTreeMap<u32, Network>,
+    /// Left out of messages while it is `None`, because engines of 0.2.0 would reject it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paths: Option<Paths>,
 }
 
 impl Config {
@@ -46,6 +32,9 @@ impl Config {
         let mut config = self.clone();
         for identity in &mut config.identities {
             identity.private_key = identity.private_key.public();
+        }
+        for key in config.paths.iter_mut().flat_map(|paths| &mut paths.keys) {
+            *key = key.public();
         }
         config
     }

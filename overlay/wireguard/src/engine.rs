@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
+    net::TcpStream,
     sync::{Arc, mpsc},
     thread::{self, JoinHandle},
     time::{Duration, Instant},
@@ -11,8 +12,9 @@ use std::{
 use boringtun::{noise::rate_limiter::RateLimiter, x25519::PublicKey};
 
 use crate::{
-    Config, Key, Status,
+    Config, Handover, Key, Status,
     lane::{Counters, Handle, Lane, Order, Report, Setup},
+    router::Router,
     sys::Udp,
     sys::lock,
     tables::{BadConfig, Tables},
@@ -38,6 +40,7 @@ pub struct Engine {
     ended: Counters,
     sifters: BTreeMap<Key, Arc<Limiters>>,
     shared: Arc<Shared>,
+    router: Option<Router>,
 }
 
 /// A lane and its thread.
@@ -75,6 +78,7 @@ impl Engine {
             ended: Counters::default(),
             sifters: BTreeMap::new(),
             shared,
+            router: None,
         })
     }
 
@@ -96,6 +100,8 @@ impl Engine {
             let lane = self.start(self.lanes.len()).map_err(Refused::Thread)?;
             self.lanes.push(lane);
         }
+        // Before the lanes, which may send a handshake by a detour at once.
+        self.follow_paths(&tables.config).map_err(Refused::Thread)?;
         self.sockets = sockets;
         self.tables = tables;
         self.follow_identities();
@@ -110,6 +116,22 @@ impl Engine {
             self.wait_until_moved();
         }
         Ok(())
+    }
+
+    fn follow_paths(&mut self, config: &Config) -> io::Result<()> {
+        match (&self.router, &config.paths) {
+            (_, None) => self.router = None,
+            (None, Some(paths)) => self.router = Some(Router::start(paths.clone())?),
+            (Some(_), _) if config.paths == self.tables.config.paths => {}
+            (Some(router), Some(paths)) => router.configure(paths.clone()),
+        }
+        Ok(())
+    }
+
+    /// Takes over a TLS connection with another node.
+    pub fn adopt(&self, socket: TcpStream, handover: &Handover) -> io::Result<()> {
+        let router = self.router.as_ref().ok_or_else(|| io::Error::other("it has no paths"))?;
+        router.adopt(socket, handover)
     }
 
     /// Waits, at most for [`MOVE_TIMEOUT`], until no packet is sent with former keys, so that they
@@ -207,6 +229,7 @@ impl Engine {
             peers,
             drops,
             devices,
+            paths: self.router.as_ref().map(Router::status),
         }
     }
 }

@@ -62,7 +62,7 @@ impl Receiver {
         counters.merge(lock(&self.shared.counters).clone());
         let (peers, drops) = counters.into_parts();
         let (version, devices) = (String::new(), BTreeMap::new());
-        Status { version, pid: 0, peers, drops, devices }
+        Status { version, pid: 0, peers, drops, devices, paths: None }
     }
 }
 

@@ -7,7 +7,8 @@
 //! Reading order: [`Config`] is the configuration, `engine` creates its sockets and threads, `lane`
 //! is the thread that packets pass through, [`packet`] processes their bytes, `verifier` keeps
 //! handshakes of outsiders away from the lanes, `server` and [`Client`] connect the daemon to the
-//! engine.
+//! engine. [`paths`] finds ways to nodes behind NAT and relays for them, also for the kernel's
+//! WireGuard; `router` is its thread.
 
 #![deny(unsafe_code)]
 
@@ -16,9 +17,12 @@ mod config;
 mod engine;
 #[doc(hidden)]
 pub mod fuzzing;
+mod key;
 mod lane;
 mod message;
 pub mod packet;
+pub mod paths;
+mod router;
 mod server;
 mod status;
 mod sys;
@@ -26,6 +30,8 @@ mod tables;
 mod verifier;
 
 pub use client::{Client, ClientError};
-pub use config::{Config, Identity, Key, Mac, Member, Network, Node, PeerIdentity};
+pub use config::{Config, Identity, Mac, Member, Network, Node, PeerIdentity};
+pub use key::Key;
+pub use router::stream::{Cipher, Handover, TrafficKey};
 pub use server::{RunError, SOCKET, main, run};
 pub use status::{PeerStatus, Reason, Status};

@@ -5,7 +5,7 @@ use std::io::{self, Read, Write};
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use crate::{Config, Status};
+use crate::{Config, Handover, Status};
 
 /// Protocol version. Changes when an older program could misread a message.
 pub const VERSION: u32 = 1;
@@ -26,6 +26,8 @@ pub enum Call {
     Get,
     Status,
     Stop,
+    /// After [`Response::Done`] the socket follows as ancillary data, and then a second response.
+    Adopt(Handover),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

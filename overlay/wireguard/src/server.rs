@@ -27,7 +27,7 @@ use nix::{
 use crate::{
     engine::Engine,
     message::{self, Call, Request, Response, VERSION},
-    sys::lock,
+    sys::{lock, receive_descriptor},
 };
 
 pub const SOCKET: &str = "wire.sock";
@@ -141,7 +141,7 @@ fn serve(mut stream: UnixStream, engine: &Mutex<Engine>, ended: &mpsc::Sender<()
     }
     while let Ok(request) = message::read::<Request>(&mut stream) {
         let stops = request.call == Call::Stop && request.version == VERSION;
-        let response = respond(request, engine);
+        let response = respond(request, &mut stream, engine);
         let written = message::write(&mut stream, &response);
         if stops {
             // Fails only if the engine is already stopping.
@@ -153,7 +153,7 @@ fn serve(mut stream: UnixStream, engine: &Mutex<Engine>, ended: &mpsc::Sender<()
     }
 }
 
-fn respond(request: Request, engine: &Mutex<Engine>) -> Response {
+fn respond(request: Request, stream: &mut UnixStream, engine: &Mutex<Engine>) -> Response {
     if request.version != VERSION {
         let ours = env!("CARGO_PKG_VERSION");
         return Response::Refused(format!(
@@ -169,6 +169,10 @@ fn respond(request: Request, engine: &Mutex<Engine>) -> Response {
         Call::Get => Response::Config(lock(engine).config()),
         Call::Status => Response::Status(lock(engine).status()),
         Call::Stop => Response::Done,
+        Call::Adopt(handover) => message::write(stream, &Response::Done)
+            .and_then(|()| receive_descriptor(stream))
+            .and_then(|socket| lock(engine).adopt(socket.into(), &handover))
+            .map_or_else(|error| Response::Refused(error.to_string()), |()| Response::Done),
     }
 }
 

@@ -4,6 +4,8 @@ use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
+use crate::paths::PathsStatus;
+
 /// Why a packet was dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -42,6 +44,8 @@ pub struct Status {
     pub drops: BTreeMap<Reason, u64>,
     /// Networks whose TAP device is not open, with the reason; by VXLAN network identifier.
     pub devices: BTreeMap<u32, String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paths: Option<PathsStatus>,
 }
 
 /// Status of the link to one node; sums over its keys and lanes.
@@ -57,4 +61,7 @@ pub struct PeerStatus {
     pub received: u64,
     /// Dropped packets from the node, or for it.
     pub drops: BTreeMap<Reason, u64>,
+    /// Round trip to `endpoint`, for a link that has a detour and does not need it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub round_trip: Option<Duration>,
 }

@@ -2,12 +2,15 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::{IpAddr, Ipv4Addr},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
 };
 
 use boringtun::x25519::StaticSecret;
 
-use crate::{Config, Identity, Key, Node, PeerIdentity};
+use crate::{
+    Config, Identity, Key, Node, PeerIdentity,
+    paths::{self, Usage, header::NUMBERS},
+};
 
 /// Most lanes of a node, which limits threads and sockets.
 const MAX_LANES: usize = 64;
@@ -61,6 +64,8 @@ pub enum BadConfig {
     Vni(u32),
     #[error("device name {0:?} is invalid or used twice")]
     Device(String),
+    #[error("node {0} cannot have a path")]
+    Path(u64),
 }
 
 impl OwnIdentity {
@@ -76,11 +81,16 @@ impl Tables {
     pub fn new(config: Config) -> Result<Self, BadConfig> {
         let own: Vec<OwnIdentity> = config.identities.iter().map(OwnIdentity::new).collect();
         check_ports(&own)?;
+        check_paths(&config)?;
         let key_owners = key_owners(&config, &own)?;
         let members_by_network = members_by_network(&config)?;
         let mut nodes_by_address: BTreeMap<IpAddr, Vec<u64>> = BTreeMap::new();
         for (number, node) in &config.nodes {
             nodes_by_address.entry(node.endpoint.to_canonical()).or_default().push(*number);
+            for identity in node.identities.iter().filter(|_| config.paths.is_some()) {
+                let detour = paths::detour(identity.address).into();
+                nodes_by_address.entry(detour).or_default().push(*number);
+            }
         }
         Ok(Self { config, own, members_by_network, key_owners, nodes_by_address })
     }
@@ -112,6 +122,14 @@ impl Tables {
             || self.key_owners.keys().any(|key| !next.key_owners.contains_key(key))
     }
 
+    /// Returns the detour to a key of a node, and whether the node's own ports are tried.
+    pub fn detour(&self, node: u64, identity: &PeerIdentity) -> Option<(SocketAddr, bool)> {
+        let paths = self.config.paths.as_ref()?;
+        let usage = paths.peers.get(&node)?.usage;
+        let address = SocketAddr::from((paths::detour(identity.address), paths.port));
+        (usage != Usage::Never).then_some((address, usage == Usage::Fallback))
+    }
+
     pub fn own_of(&self, public: &Key) -> Option<&OwnIdentity> {
         self.own.iter().find(|own| own.public == *public)
     }
@@ -138,6 +156,17 @@ fn check_ports(own: &[OwnIdentity]) -> Result<(), BadConfig> {
         }
     }
     Ok(())
+}
+
+fn check_paths(config: &Config) -> Result<(), BadConfig> {
+    let Some(paths) = &config.paths else { return Ok(()) };
+    if usize::from(paths.lanes) > paths::header::LANES {
+        return Err(BadConfig::Lanes);
+    }
+    let is_wrong = |number: &&u64| **number >= NUMBERS || **number == paths.number;
+    let wrong = paths.peers.keys().find(is_wrong).copied();
+    let wrong = wrong.or((paths.number >= NUMBERS).then_some(paths.number));
+    wrong.map_or(Ok(()), |number| Err(BadConfig::Path(number)))
 }
 
 fn key_owners(config: &Config, own: &[OwnIdentity]) -> Result<BTreeMap<Key, u64>, BadConfig> {

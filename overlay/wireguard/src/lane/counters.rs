@@ -37,6 +37,9 @@ impl Counters {
     pub fn merge(&mut self, other: Self) {
         for (node, theirs) in other.peers {
             let ours = self.peer(node);
+            if ours.endpoint.is_none() {
+                ours.round_trip = theirs.round_trip;
+            }
             ours.endpoint = ours.endpoint.or(theirs.endpoint);
             ours.handshake_age = youngest(ours.handshake_age, theirs.handshake_age);
             ours.sent += theirs.sent;

@@ -157,13 +157,15 @@ impl Lane {
                 if is_data(reply) {
                     // The handshake has succeeded, and this is its first packet.
                     link.live = true;
-                    link.endpoint = source;
+                    link.heard_from(source);
                 }
                 self.send_message(slot, reply, Some(source));
                 self.send_queued(slot);
+                self.watch_direct(slot, Instant::now());
             }
             // A cookie: the handshake is started again with it.
             TunnResult::Done => self.retry_with_cookie(slot),
+            TunnResult::Err(error) if link.expects(reason(&error)) => {}
             TunnResult::Err(error) => self.counters.dropped(Some(node), reason(&error)),
             TunnResult::WriteToTunnelV4(..) | TunnResult::WriteToTunnelV6(..) => {}
         }
@@ -217,6 +219,7 @@ impl Lane {
             if let Some(link) = self.links.get(slot) {
                 link.look();
             }
+            self.watch_direct(slot, now);
         }
         self.initiate_new_keys();
         self.keep_alive(now);

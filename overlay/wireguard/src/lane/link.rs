@@ -1,14 +1,15 @@
 //! The sessions between one key of this node and one of another node, on one lane.
 
 use std::{
-    net::{Ipv4Addr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     sync::Arc,
     time::Instant,
 };
 
 use boringtun::noise::{Tunn, TunnResult, errors::WireGuardError};
 
-use crate::{Key, Reason, sys::Udp};
+use super::detour::Detour;
+use crate::{Key, Reason, paths, sys::Udp};
 
 /// Packets that [`Tunn`] queues while there is no session; it drops further ones.
 const QUEUE: usize = 256;
@@ -35,6 +36,8 @@ pub struct Link {
     pub endpoint: SocketAddr,
     /// Configured endpoint; `endpoint` is reset when it changes.
     pub configured: SocketAddr,
+    /// If there is one, it sets `endpoint`.
+    pub detour: Option<Detour>,
     pub socket: Arc<Udp>,
     pub tunn: Tunn,
     /// Whether there is a session to send with.
@@ -83,10 +86,56 @@ impl Link {
         sealed
     }
 
+    /// Applies the configured endpoint and detour, if they have changed.
+    pub fn follow(&mut self, place: SocketAddr, wanted: Option<(SocketAddr, bool)>) {
+        let had = self.detour.map(|detour| (detour.address, detour.tries_direct));
+        if (place, wanted) == (self.configured, had) {
+            return;
+        }
+        // A working link stays until a probe fails: the other end may have no detour yet.
+        let stays = self.live && place == self.configured && !is_detour(self.endpoint.ip());
+        self.configured = place;
+        self.detour = wanted.map(|(address, tries_direct)| Detour::new(address, tries_direct));
+        match &mut self.detour {
+            Some(detour) if stays && detour.tries_direct => detour.trust(),
+            Some(detour) => self.endpoint = detour.address,
+            None if stays => {}
+            None => self.endpoint = place,
+        }
+    }
+
+    /// Follows the source of an authentic packet.
+    pub fn heard_from(&mut self, source: SocketAddr) {
+        if self.detour.is_none() && !is_detour(source.ip()) {
+            self.endpoint = source;
+        }
+    }
+
+    /// Returns a second destination for a message that is not sent in a batch, such as a handshake,
+    /// while it is unknown which way works. `to` is the source of the message that it answers.
+    pub fn other_way(&self, to: Option<SocketAddr>) -> Option<SocketAddr> {
+        let detour = self.detour.filter(|it| it.answer.is_none() || to.is_some())?;
+        match to {
+            Some(source) if source != detour.address => Some(detour.address),
+            Some(_) => None,
+            None => detour.tries_direct.then_some(self.configured),
+        }
+    }
+
+    /// Returns whether a drop for this reason may be that of a copy, which a detour causes.
+    pub fn expects(&self, reason: Reason) -> bool {
+        self.detour.is_some() && matches!(reason, Reason::Replayed | Reason::NoSession)
+    }
+
     /// Updates whether there is a session to send with, according to the crate.
     pub fn look(&mut self) {
         self.live = self.tunn.time_since_last_handshake().is_some();
     }
+}
+
+/// Packets of a detour that was removed may still arrive, but none can be sent there.
+fn is_detour(address: IpAddr) -> bool {
+    matches!(address, IpAddr::V4(address) if paths::detour(address) == address)
 }
 
 /// Returns whether a WireGuard message carries data; all others belong to handshakes.

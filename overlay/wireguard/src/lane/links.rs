@@ -12,7 +12,10 @@ use boringtun::{
     x25519::PublicKey,
 };
 
-use super::link::{Link, Pair};
+use super::{
+    detour::Detour,
+    link::{Link, Pair},
+};
 use crate::{Key, sys::Udp, tables::Tables};
 
 /// Bits of a session's index that identify the link; the crate uses the others to count sessions.
@@ -80,6 +83,8 @@ impl Links {
         // A node that has moved is at its new address with its other keys too.
         let heard = self.of_node(node).iter().filter_map(|slot| self.slots.get(*slot)?.as_ref());
         let moved = heard.filter(|link| link.live).map(|link| link.endpoint.ip()).next();
+        let direct = SocketAddr::new(moved.unwrap_or(place.ip()), place.port());
+        let detour = link_context.tables.detour(node, identity);
         let index = self.free_index();
         let tunn = Tunn::new(
             own.secret.clone(),
@@ -94,8 +99,9 @@ impl Links {
             node,
             own_address: own.address,
             peer_address: identity.address,
-            endpoint: SocketAddr::new(moved.unwrap_or(place.ip()), place.port()),
+            endpoint: detour.map_or(direct, |(address, _)| address),
             configured: place,
+            detour: detour.map(|(address, tries_direct)| Detour::new(address, tries_direct)),
             socket,
             tunn,
             live: false,
@@ -136,10 +142,10 @@ impl Links {
         self.keep(|link| match configured_endpoint(link, link_context) {
             None => false,
             Some(place) => {
-                if place != link.configured {
-                    link.configured = place;
-                    link.endpoint = place;
-                }
+                let tables = link_context.tables;
+                let peer = tables.peer_of(&link.pair.peer);
+                let detour = peer.and_then(|(node, _, identity)| tables.detour(node, identity));
+                link.follow(place, detour);
                 true
             }
         });

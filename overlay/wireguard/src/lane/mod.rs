@@ -3,9 +3,11 @@
 //!
 //! Reading order: this file has the loop, `send` is the path from a TAP device to a node, `receive`
 //! the opposite one, and `handshake` manages sessions. `link` is the WireGuard state of a pair of
-//! keys, `links` finds it.
+//! keys, `links` finds it, and `direct` probes the path of one that has a `detour`.
 
 pub mod counters;
+mod detour;
+mod direct;
 mod handshake;
 pub mod initiations;
 pub mod link;
@@ -322,9 +324,11 @@ impl Lane {
     /// Sends one message without the outbox.
     fn send_message(&mut self, slot: usize, message: &[u8], to: Option<SocketAddr>) {
         let Some(link) = self.links.get(slot) else { return };
-        let (node, to) = (link.node, to.unwrap_or(link.endpoint));
+        let (node, other) = (link.node, link.other_way(to));
         link.last_sent = Instant::now();
-        match link.socket.send(Sending::one(message), to) {
+        let send = |to| link.socket.send(Sending::one(message), to);
+        let sent = send(to.unwrap_or(link.endpoint));
+        match other.map(send).filter(Result::is_ok).unwrap_or(sent) {
             Ok(()) => self.counters.peer(node).sent += message.len() as u64,
             Err(_) => self.counters.dropped(Some(node), Reason::Device),
         }
@@ -337,6 +341,7 @@ impl Lane {
             let peer = counters.peer(link.node);
             if peer.endpoint.is_none() || (link.live && is_first(&self.setup.tables, link)) {
                 peer.endpoint = Some(link.endpoint);
+                peer.round_trip = link.detour.and_then(|detour| detour.answer?.1);
             }
             let age = link.tunn.time_since_last_handshake();
             peer.handshake_age = youngest(peer.handshake_age, age);

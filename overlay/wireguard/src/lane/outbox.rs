@@ -3,12 +3,10 @@
 use std::io;
 
 use super::link::{HANDSHAKE, Link, OVERHEAD};
-use crate::{packet::Ecn, sys::Sending};
-
-/// Most segments of one call (`UDP_MAX_SEGMENTS`, linux/udp.h; newer kernels accept more).
-const SEGMENTS: usize = 64;
-/// Most bytes of one call: the longest IPv4 datagram.
-const BYTES: usize = 65_507;
+use crate::{
+    packet::Ecn,
+    sys::{SEGMENTS, SEND_BYTES, Sending},
+};
 
 /// Packets of equal size, except for a shorter last one, and with the same ECN mark.
 pub struct Outbox {
@@ -25,7 +23,7 @@ pub struct Outbox {
 
 impl Outbox {
     pub fn new() -> Self {
-        let buffer = vec![0; BYTES + OVERHEAD + HANDSHAKE];
+        let buffer = vec![0; SEND_BYTES + OVERHEAD + HANDSHAKE];
         let ecn = Ecn::default();
         Self { buffer, length: 0, segment: 0, count: 0, slot: 0, ecn, closed: false }
     }
@@ -44,7 +42,7 @@ impl Outbox {
                 || self.closed
                 || size > self.segment
                 || self.count == SEGMENTS
-                || self.length + size > BYTES)
+                || self.length + size > SEND_BYTES)
     }
 
     /// Returns the buffer for the next packet, which has `length` bytes before it is sealed.

@@ -11,7 +11,7 @@ use std::{
 use boringtun::noise::TunnResult;
 
 use super::initiations::Origin;
-use super::{Lane, link::reason, order::Initiation};
+use super::{Lane, direct::Probe, link::reason, order::Initiation};
 use crate::{
     Mac, Member, Reason,
     packet::{self, Claims, Ecn, claims, leave_tunnel},
@@ -65,7 +65,7 @@ impl Lane {
                 more = false;
                 break;
             };
-            let Received { length, segment, source, class } = received;
+            let Received { length, segment, source, class, .. } = received;
             let ecn = Ecn::of_class(class);
             for datagram in input[..length].chunks(segment) {
                 self.take(&Arrival { datagram, source, port, ecn });
@@ -146,16 +146,19 @@ impl Lane {
         match opened {
             Ok(length) => {
                 let waits = link.queued > 0;
-                link.endpoint = source;
+                link.heard_from(source);
                 link.live = true;
                 self.counters.peer(node).received += datagram.len() as u64;
                 if waits {
                     self.send_queued(slot);
                 }
-                if length > 0 {
+                if let Some(probe) = Probe::parse(&self.arena.output[start..start + length]) {
+                    self.take_probe(slot, probe, source);
+                } else if length > 0 {
                     self.take_packet(slot, start..start + length, ecn);
                 }
             }
+            Err(reason) if link.expects(reason) => {}
             Err(reason) => self.counters.dropped(Some(node), reason),
         }
     }
@@ -212,7 +215,10 @@ impl Lane {
 
     /// Counts a packet of an unknown session. A node sends those after either side has restarted.
     fn drop_without_session(&mut self, source: SocketAddr) {
-        let is_node = self.setup.tables.nodes_by_address.contains_key(&source.ip());
+        let tables = &self.setup.tables;
+        // A node behind NAT sends from an address that is not configured.
+        let is_node =
+            tables.config.paths.is_some() || tables.nodes_by_address.contains_key(&source.ip());
         self.counters.dropped(None, if is_node { Reason::NoSession } else { Reason::Forged });
     }
 

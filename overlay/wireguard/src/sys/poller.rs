@@ -32,6 +32,12 @@ impl Poller {
         Ok(self.0.add(fd, EpollEvent::new(EpollFlags::EPOLLIN, token))?)
     }
 
+    /// Sets whether a watched descriptor is also reported when it can be written to.
+    pub fn watch_room(&self, fd: impl AsFd, token: u64, wanted: bool) -> io::Result<()> {
+        let room = if wanted { EpollFlags::EPOLLOUT } else { EpollFlags::empty() };
+        Ok(self.0.modify(fd, &mut EpollEvent::new(EpollFlags::EPOLLIN | room, token))?)
+    }
+
     /// Stops watching `fd`, even if it stays open elsewhere.
     pub fn forget(&self, fd: impl AsFd) {
         // Fails only if it was not watched.

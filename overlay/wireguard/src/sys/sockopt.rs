@@ -14,7 +14,17 @@ pub fn let_routers_fragment(fd: &OwnedFd, family: AddressFamily) -> nix::Result<
     Ok(())
 }
 
-fn set(fd: &OwnedFd, level: libc::c_int, name: libc::c_int, value: libc::c_int) -> nix::Result<()> {
+/// Makes a TCP socket refuse more data while this many bytes in it have not been sent.
+pub fn limit_unsent(fd: &impl AsRawFd, bytes: libc::c_int) -> nix::Result<()> {
+    set(fd, libc::IPPROTO_TCP, libc::TCP_NOTSENT_LOWAT, bytes)
+}
+
+fn set(
+    fd: &impl AsRawFd,
+    level: libc::c_int,
+    name: libc::c_int,
+    value: libc::c_int,
+) -> nix::Result<()> {
     let length = size_of::<libc::c_int>() as libc::socklen_t;
     // SAFETY: the value is an int that lives until the call returns.
     let result =

@@ -19,6 +19,12 @@ use nix::{
 /// Size of the socket's buffers. With the default size a burst of 64 KB frames loses datagrams at
 /// half load.
 const BUFFER: usize = 8 << 20;
+/// Most segments of one call (`UDP_MAX_SEGMENTS`, linux/udp.h; newer kernels accept more).
+pub const SEGMENTS: usize = 64;
+/// Most bytes of one call: the longest IPv4 datagram.
+pub const SEND_BYTES: usize = 65_507;
+/// Index of the loopback device in every network namespace.
+const LOOPBACK: i32 = 1;
 
 /// A bound IPv6 socket that also accepts IPv4, or an IPv4 socket on a node without IPv6.
 #[derive(Debug)]
@@ -40,6 +46,16 @@ pub struct Received {
     pub source: SocketAddr,
     /// Traffic class of their IP headers; the kernel only combines datagrams of the same class.
     pub class: u8,
+    /// Their destination, if this host has sent them to itself; see [`Udp::report_loopback`].
+    pub loopback: Option<Ipv4Addr>,
+}
+
+/// A field of the IP header that the kernel would otherwise choose.
+#[derive(Clone, Copy, Debug)]
+pub enum Extra {
+    Source(Ipv4Addr),
+    /// Time to live.
+    Hops(u8),
 }
 
 /// Data that is sent in one call.
@@ -106,13 +122,18 @@ impl Udp {
         Ok(Self { fd, family, segments: AtomicBool::new(true), opened: Instant::now() })
     }
 
+    /// Makes [`Self::receive`] report the destination of datagrams on the loopback device.
+    pub fn report_loopback(&self) -> io::Result<()> {
+        Ok(setsockopt(&self.fd, sockopt::Ipv4PacketInfo, &true)?)
+    }
+
     pub fn opened(&self) -> Instant {
         self.opened
     }
 
     /// Receives datagrams of one sender; `None` if there are none.
     pub fn receive(&self, buffer: &mut [u8]) -> io::Result<Option<Received>> {
-        let mut control = nix::cmsg_space!(i32, i32);
+        let mut control = nix::cmsg_space!(i32, i32, libc::in_pktinfo);
         let mut pieces = [IoSliceMut::new(buffer)];
         let message = match socket::recvmsg::<SockaddrStorage>(
             self.fd.as_raw_fd(),
@@ -124,13 +145,16 @@ impl Udp {
             Err(Errno::EAGAIN) => return Ok(None),
             Err(errno) => return Err(errno.into()),
         };
-        let (mut segment, mut class) = (None, 0);
+        let (mut segment, mut class, mut loopback) = (None, 0, None);
         for control in message.cmsgs()? {
             match control {
                 ControlMessageOwned::UdpGroSegments(bytes) => segment = usize::try_from(bytes).ok(),
                 ControlMessageOwned::Ipv4Tos(tos) => class = tos,
                 // The traffic class has eight bits.
                 ControlMessageOwned::Ipv6TClass(bits) => class = bits as u8,
+                ControlMessageOwned::Ipv4PacketInfo(info) if info.ipi_ifindex == LOOPBACK => {
+                    loopback = Some(Ipv4Addr::from(info.ipi_addr.s_addr.to_ne_bytes()));
+                }
                 _ => {}
             }
         }
@@ -138,7 +162,8 @@ impl Udp {
             return Ok(None);
         };
         let length = message.bytes;
-        Ok(Some(Received { length, segment: segment.unwrap_or(length).max(1), source, class }))
+        let segment = segment.unwrap_or(length).max(1);
+        Ok(Some(Received { length, segment, source, class, loopback }))
     }
 
     /// Sends datagrams to one destination.
@@ -147,6 +172,35 @@ impl Udp {
     /// Returns the error of the last datagram that the kernel did not accept; `WouldBlock` if its
     /// buffer is full.
     pub fn send(&self, sending: Sending<'_>, to: SocketAddr) -> io::Result<()> {
+        self.send_all(sending, to, None)
+    }
+
+    /// Like [`Self::send`], with one more field of the IP header.
+    pub fn send_with(&self, sending: Sending<'_>, to: SocketAddr, extra: Extra) -> io::Result<()> {
+        match extra {
+            Extra::Source(source) => {
+                let source = libc::in_addr { s_addr: u32::from_ne_bytes(source.octets()) };
+                let info =
+                    libc::in_pktinfo { ipi_ifindex: 0, ipi_spec_dst: source, ipi_addr: source };
+                self.send_all(sending, to, Some(ControlMessage::Ipv4PacketInfo(&info)))
+            }
+            Extra::Hops(hops) => {
+                let hops = i32::from(hops);
+                let limit = match to {
+                    SocketAddr::V4(_) => ControlMessage::Ipv4Ttl(&hops),
+                    SocketAddr::V6(_) => ControlMessage::Ipv6HopLimit(&hops),
+                };
+                self.send_all(sending, to, Some(limit))
+            }
+        }
+    }
+
+    fn send_all(
+        &self,
+        sending: Sending<'_>,
+        to: SocketAddr,
+        extra: Option<ControlMessage<'_>>,
+    ) -> io::Result<()> {
         let Sending { bytes, segment, class } = sending;
         let wide = i32::from(class);
         let class = match to {
@@ -154,17 +208,14 @@ impl Udp {
             SocketAddr::V4(_) => Some(ControlMessage::Ipv4Tos(&class)),
             SocketAddr::V6(_) => Some(ControlMessage::Ipv6TClass(&wide)),
         };
-        let to = self.address(to);
+        let (to, fields) = (self.address(to), Vec::from_iter(class.into_iter().chain(extra)));
         if bytes.len() <= segment {
-            return Ok(self.call(bytes, class.as_slice(), &to)?);
+            return Ok(self.call(bytes, &fields, &to)?);
         }
         if self.segments.load(Ordering::Relaxed) {
             let size = u16::try_from(segment).map_err(|_| Errno::EMSGSIZE)?;
-            let cut = ControlMessage::UdpGsoSegments(&size);
-            let result = match class {
-                None => self.call(bytes, &[cut], &to),
-                Some(class) => self.call(bytes, &[cut, class], &to),
-            };
+            let cut = [ControlMessage::UdpGsoSegments(&size)];
+            let result = self.call(bytes, &[&cut[..], &fields].concat(), &to);
             match result {
                 // The device does not compute checksums: see udp(7), UDP_SEGMENT.
                 Err(Errno::EIO) => self.segments.store(false, Ordering::Relaxed),
@@ -172,6 +223,9 @@ impl Udp {
                 Err(Errno::EINVAL | Errno::EMSGSIZE) => {}
                 result => return Ok(result?),
             }
+        }
+        if extra.is_some() {
+            return Ok(bytes.chunks(segment).try_for_each(|one| self.call(one, &fields, &to))?);
         }
         self.send_each(bytes.chunks(segment), class.as_slice(), to)
     }

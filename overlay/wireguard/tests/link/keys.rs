@@ -24,12 +24,22 @@ pub struct Numbered {
 
 impl Numbered {
     pub fn start(from: &Host, to: &Host, port: u16) -> Self {
+        Self::with_order(from, to, port, true)
+    }
+
+    /// Starts a flow whose path may change, so that datagrams overtake each other.
+    pub fn in_any_order(from: &Host, to: &Host, port: u16) -> Self {
+        Self::with_order(from, to, port, false)
+    }
+
+    fn with_order(from: &Host, to: &Host, port: u16, ordered: bool) -> Self {
         let (stop, sent, got) = Default::default();
         let flow = Self { stop, sent, got, threads: Vec::new() };
         let sender = from.guest.udp(&format!("{}:{port}", from.inner()));
         let receiver = to.guest.udp(&format!("{}:{port}", to.inner()));
         let target = format!("{}:{port}", to.inner());
-        let threads = vec![flow.spawn_sender(sender, target), flow.spawn_receiver(receiver)];
+        let threads =
+            vec![flow.spawn_sender(sender, target), flow.spawn_receiver(receiver, ordered)];
         Self { threads, ..flow }
     }
 
@@ -46,7 +56,7 @@ impl Numbered {
         })
     }
 
-    fn spawn_receiver(&self, socket: UdpSocket) -> JoinHandle<()> {
+    fn spawn_receiver(&self, socket: UdpSocket, ordered: bool) -> JoinHandle<()> {
         let (stop, sent) = (Arc::clone(&self.stop), Arc::clone(&self.sent));
         let got = Arc::clone(&self.got);
         thread::spawn(move || {
@@ -56,7 +66,10 @@ impl Numbered {
                 match socket.recv_from(&mut buffer) {
                     Ok(_) => {
                         let number = u32::from_be_bytes(buffer[..4].try_into().unwrap());
-                        assert!(number >= next, "{number} came after {next} was expected");
+                        assert!(
+                            number >= next || !ordered,
+                            "{number} came after {next} was expected"
+                        );
                         next = number + 1;
                         got.fetch_add(1, Ordering::Relaxed);
                     }

@@ -183,6 +183,7 @@ impl World {
             identities: of(own).keys.iter().map(identity).collect(),
             nodes: others().map(|host| (host.number.into(), node(host))).collect(),
             networks: BTreeMap::from([(VNI, Network { device: TAP.into(), members })]),
+            paths: None,
         }
     }
 
