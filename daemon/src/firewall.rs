@@ -6,7 +6,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tonic::Status;
 use weft_model::{
     assignments::{Item, Key},
-    tunnel::LANES_MAX,
+    tunnel::{LANES_MAX, relay_port},
 };
 use weft_proto::convert::status::{hint_of, with_hint};
 use weft_worker::network::firewall::{ClusterPorts, Ports, commands, published};
@@ -51,6 +51,10 @@ pub fn needed(node: &Node) -> ClusterPorts {
             (cluster.wireguard_port, cluster.wireguard_port.saturating_add(count - 1));
         needed.ports.push(Ports::one("udp", cluster.data_path_port));
         needed.ports.push(Ports { protocol: "udp", first, last });
+        if matches!(assignments.items.get(&Key::Node), Some(Item::Node(it)) if it.relaying.is_some())
+        {
+            needed.ports.push(Ports::one("udp", relay_port(cluster.wireguard_port)));
+        }
         needed.is_whole = true;
     }
     needed

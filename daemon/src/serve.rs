@@ -52,6 +52,7 @@ use weft_worker::api::{
     RuntimeApi, Sources, VolumeApi,
 };
 use weft_worker::cluster::{Assigned, Source};
+use weft_worker::network::tunnel::Streams;
 
 use super::{
     cluster_port::ClusterListener, cluster_service::ClusterApi, crowd::CrowdLayer, doctor, health,
@@ -101,6 +102,7 @@ pub fn tcp(
     let registry = Arc::new(OnceLock::new());
     let connections = Arc::clone(&registry);
     let (callbacks, called_back) = mpsc::channel(1);
+    let streams = Streams::new(&node.settings().run_dir, node.worker().assigned());
     let (slot, node) = (Arc::clone(node.slot()), Arc::downgrade(node));
     let running = tokio::spawn(async move {
         let listener = tokio::select! {
@@ -116,8 +118,8 @@ pub fn tcp(
             AcceptLimits::default(),
         );
         connections.get_or_init(|| incoming.registry());
-        let incoming =
-            incoming.filter_map(move |it| ready(it.map(|it| route(&slot, it)).transpose()));
+        let incoming = incoming
+            .filter_map(move |it| ready(it.map(|it| route(&slot, &streams, it)).transpose()));
         let server = server().layer(gate).add_routes(routes);
         let serving = server.serve_with_incoming_shutdown(incoming, async {
             let _ = stopped.await;
@@ -149,10 +151,15 @@ fn extra_port(node: &Node) -> Option<Accepted> {
 }
 
 /// Returns a connection for gRPC, and hands any other to its server.
-fn route(slot: &ManagerSlot, connection: Connection<Pipe>) -> Option<Connection<Pipe>> {
+fn route(
+    slot: &ManagerSlot,
+    streams: &Streams,
+    connection: Connection<Pipe>,
+) -> Option<Connection<Pipe>> {
     let info = connection.info().clone();
     match connection.purpose() {
         Purpose::Api => return Some(connection),
+        Purpose::Relay => drop(tokio::spawn(streams.clone().accept(connection))),
         Purpose::Callback => {
             api::callbacks::accept(&*slot.load_full()?, &info, Box::new(connection))
         }

@@ -29,6 +29,7 @@ pub fn server_config(live: &LiveIdentity) -> Arc<ServerConfig> {
         .with_client_cert_verifier(Arc::new(ClientVerifier(live.clone())))
         .with_cert_resolver(Arc::new(live.clone()));
     config.alpn_protocols = Purpose::ALL.iter().map(|it| it.alpn().to_vec()).collect();
+    config.enable_secret_extraction = true;
     config.send_tls13_tickets = 0;
     config.session_storage = Arc::new(NoServerSessionStorage {});
     Arc::new(config)

@@ -67,6 +67,11 @@ impl<Io> Connection<Io> {
         &self.info
     }
 
+    /// Takes the connection out of the listener's limits and registry.
+    pub fn into_tls(self) -> TlsStream<Io> {
+        self.io
+    }
+
     pub fn purpose(&self) -> Purpose {
         self.purpose
     }

@@ -19,15 +19,18 @@ pub enum Purpose {
     Api,
     /// A connection to a node by way of a manager; see [`super::detour`].
     Callback,
+    /// Packets for a relay. Both ends take the keys out of the connection after the handshake.
+    Relay,
 }
 
 impl Purpose {
-    pub(super) const ALL: &[Self] = &[Self::Api, Self::Callback];
+    pub(super) const ALL: &[Self] = &[Self::Api, Self::Callback, Self::Relay];
 
     pub(super) fn alpn(self) -> &'static [u8] {
         match self {
             Self::Api => ALPN_H2,
             Self::Callback => b"weft-callback",
+            Self::Relay => b"weft-relay",
         }
     }
 
@@ -46,5 +49,6 @@ pub async fn connect_for(
 ) -> Result<TlsStream<TcpStream>, ConnectError> {
     let mut config = Arc::unwrap_or_clone(config);
     config.alpn_protocols = vec![purpose.alpn().to_vec()];
+    config.enable_secret_extraction = purpose == Purpose::Relay;
     dial_manager(&TlsConnector::from(Arc::new(config)), address, Some(live)).await
 }

@@ -13,6 +13,7 @@ mod items;
 mod labels;
 mod paths;
 mod policy;
+mod relays;
 mod services;
 
 use std::{
@@ -34,6 +35,7 @@ pub use self::{
     labels::{ServiceLabels, label_hash, label_key},
     paths::AddressItem,
     policy::PolicyItem,
+    relays::{RELAYS, RELAYS_MAX, ReachItem, RelayingItem},
     services::{ServiceGroups, ServiceItems},
 };
 use crate::{
@@ -146,6 +148,8 @@ pub struct NodeItem {
     /// The volumes that are bound to the node.
     #[serde(default, skip_serializing_if = "is_default")]
     pub volumes: BTreeMap<String, VolumeMark>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub relaying: Option<Arc<RelayingItem>>,
     /// Endpoints with one of these [sites](EndpointItem::site) are near.
     #[serde(default, skip_serializing_if = "is_default")]
     pub sites: BTreeSet<Site>,
@@ -381,7 +385,7 @@ impl State {
     pub fn own_assignments(&self, node: NodeId) -> Assignments {
         let mut items = BTreeMap::new();
         if let Some(own) = self.node(node) {
-            let tunnel = own.tunnel.as_ref();
+            let (tunnel, peers) = (own.tunnel.as_ref(), self.peers(node));
             let item = NodeItem {
                 id: node,
                 role: own.spec.role,
@@ -389,10 +393,12 @@ impl State {
                 number: own.number,
                 tunnel: tunnel.map(|tunnel| TunnelItem { generations: tunnel.generations() }),
                 volumes: self.bindings_to(node).map(|it| (it.name.clone(), it.mark)).collect(),
+                relaying: self.relaying_item(own, &peers),
                 sites: self.sites(own),
             };
             items.insert(Key::Node, Item::Node(item));
             self.add_networks(node, &mut items);
+            self.add_peers(peers, &mut items);
             self.add_ingress(own, &mut items);
             self.add_faults(node, &mut items);
             // A task stays assigned until it is deleted from the state, so that its logs can be
@@ -454,7 +460,6 @@ impl State {
             };
             items.insert(Key::Network(network.id), Item::Network(item));
         }
-        self.add_peers(node, items);
         for network in self.active_ingress_networks() {
             items.extend(self.group_items(Group::Members(network.id)));
             items.extend(self.group_items(Group::Services(network.id)));
@@ -465,8 +470,8 @@ impl State {
     }
 
     /// Adds the nodes that share an encrypted network with this one and have reported their keys.
-    fn add_peers(&self, node: NodeId, items: &mut BTreeMap<Key, Item>) {
-        for other in self.peers(node) {
+    fn add_peers(&self, peers: BTreeSet<NodeId>, items: &mut BTreeMap<Key, Item>) {
+        for other in peers {
             if let Some(item) = self.node(other).and_then(|other| peer_item(other)) {
                 items.insert(Key::Peer(other), Item::Peer(item));
             }

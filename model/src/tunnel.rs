@@ -138,6 +138,11 @@ pub fn tunnel_ports(base: u16, lanes: u16, generation: u64) -> Vec<u16> {
     (0..lanes.min(LANES_MAX)).map(|lane| base + 2 * lane + parity).collect()
 }
 
+/// Returns the UDP port of relays and hole punching, which is the one below WireGuard's first.
+pub fn relay_port(base: u16) -> u16 {
+    base.saturating_sub(1)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -34,6 +34,8 @@ pub struct Dataplane {
     pub underlay: Option<Underlay>,
     /// Encrypted link to the other nodes. `None`: encrypted networks stay on this node.
     pub tunnel: Option<Tunnel>,
+    /// Paths to closed nodes and relaying for them, which `weft wire` does for either WireGuard.
+    pub paths: Option<weft_wireguard::paths::Paths>,
     pub networks: BTreeMap<NetworkKey, Network>,
     /// Network namespaces attached on this node, by a key that is stable for their lifetime (a task
     /// ID).

@@ -19,6 +19,8 @@ pub enum NodeCommand {
     Inspect(NodeInspectArgs),
     /// List tasks running on one or more nodes
     Ps(NodePsArgs),
+    /// Show the path of each encrypted link of a node
+    Links(NodeLinksArgs),
     /// Update a node
     Update(NodeUpdateArgs),
     /// Promote one or more nodes to manager in the cluster
@@ -44,6 +46,15 @@ pub struct NodeInspectArgs {
 }
 
 #[derive(Debug, Args)]
+pub struct NodeLinksArgs {
+    /// Name or ID, or "self" for this node
+    #[arg(value_name = "NODE", default_value = "self")]
+    pub node: String,
+    #[command(flatten)]
+    pub list: ListArgs,
+}
+
+#[derive(Debug, Args)]
 pub struct NodePsArgs {
     /// Names or IDs, or "self" for this node
     #[arg(value_name = "NODE", default_value = "self")]
@@ -57,7 +68,7 @@ pub struct NodePsArgs {
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("change").required(true).multiple(true)
-    .args(["availability", "role", "label_add", "label_rm", "down_after", "rotate_key"]))]
+    .args(["availability", "role", "label_add", "label_rm", "down_after", "relay", "rotate_key"]))]
 pub struct NodeUpdateArgs {
     /// Availability of the node
     #[arg(long, value_enum)]
@@ -75,6 +86,9 @@ pub struct NodeUpdateArgs {
     /// or "default" for 8s
     #[arg(long, value_name = "DURATION", value_parser = values::duration_or_default)]
     pub down_after: Option<Duration>,
+    /// Relay encrypted packets between nodes behind NAT, as managers do by default
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub relay: Option<bool>,
     /// Rotate the WireGuard key of the node without packet loss
     #[arg(long)]
     pub rotate_key: bool,

@@ -16,7 +16,7 @@ use super::{Context, availability, details, notices::print_notices, role, servic
 use crate::{
     args::{
         ListArgs,
-        node::{NodeCommand, NodeInspectArgs, NodePsArgs, NodeUpdateArgs},
+        node::{NodeCommand, NodeInspectArgs, NodeLinksArgs, NodePsArgs, NodeUpdateArgs},
     },
     error::{CliError, Result},
     output::list,
@@ -34,6 +34,7 @@ pub async fn run(client: &Client, command: NodeCommand, context: &mut Context<'_
         NodeCommand::Ls(args) => ls(client, &args, context).await,
         NodeCommand::Inspect(args) => inspect_nodes(client, &args, context).await,
         NodeCommand::Ps(args) => ps(client, &args, context).await,
+        NodeCommand::Links(args) => list_links(client, &args, context).await,
         NodeCommand::Update(args) => {
             let (name, rotate) = (args.node.clone(), args.rotate_key);
             if has_spec_changes(&args) {
@@ -161,8 +162,33 @@ pub async fn links(
     if node.tunnel.is_none() {
         return Ok(None);
     }
-    let request = v1::NodeLinksRequest { node: node.id.clone() };
+    let request = v1::NodeLinksRequest { node: node.id.clone(), measure: false };
     client.nodes().links(request).await.map(|answer| Some(answer.into_inner()))
+}
+
+async fn list_links(client: &Client, args: &NodeLinksArgs, context: &mut Context<'_>) -> Result {
+    let filters = Filters::new(&args.list.filters, &["name", "path"])?;
+    // A node answers for itself without a manager, but only on its socket.
+    let own = match args.node.as_str() {
+        "self" => client.agent().links(v1::AgentLinksRequest { measure: true }).await.ok(),
+        _ => None,
+    };
+    let own = own.map(tonic::Response::into_inner).filter(|links| !links.peers.is_empty());
+    let request = v1::NodeLinksRequest { node: args.node.clone(), measure: true };
+    let mut peers = match own {
+        Some(links) => links.peers,
+        None => call!(client, &what("node links", &args.node), nodes.links(request))?.peers,
+    };
+    peers.retain(|peer| {
+        filters.part_of("name", &peer.hostname)
+            && filters.part_of("path", &docker::links::path(peer).unwrap_or_default())
+    });
+    peers.sort_by(|a, b| a.hostname.cmp(&b.hostname));
+    for peer in &mut peers {
+        peer.node_id = Trunc::unless(args.list.no_trunc).id(&peer.node_id);
+    }
+    let rows = Vec::from_iter(peers.iter().map(docker::links::row));
+    list::print(docker::links::COLUMNS, &rows, style(&args.list), context.out)
 }
 
 async fn ps(client: &Client, args: &NodePsArgs, context: &mut Context<'_>) -> Result {
@@ -179,7 +205,8 @@ async fn ps(client: &Client, args: &NodePsArgs, context: &mut Context<'_>) -> Re
 /// Returns whether the flags change the node's spec.
 fn has_spec_changes(args: &NodeUpdateArgs) -> bool {
     let labels = args.label_add.len() + args.label_rm.len();
-    args.availability.is_some() || args.role.is_some() || args.down_after.is_some() || labels > 0
+    let settings = args.down_after.is_some() || args.relay.is_some();
+    args.availability.is_some() || args.role.is_some() || settings || labels > 0
 }
 
 async fn rotate_key(client: &Client, name: &str) -> Result {
@@ -200,14 +227,17 @@ fn request(args: NodeUpdateArgs) -> v1::UpdateNodeRequest {
         ..Default::default()
     };
     // A manager of an earlier release refuses an unknown path, but would skip an unknown field.
-    if let Some(time) = args.down_after {
+    if args.down_after.is_some() || args.relay.is_some() {
         request.spec = Some(v1::NodeSpec {
             role: request.role.unwrap_or_default(),
             availability: request.availability.unwrap_or_default(),
-            down_after: Some(weft_docker_types::protobuf::duration(time)),
+            down_after: args.down_after.map(weft_docker_types::protobuf::duration),
+            relay: args.relay,
             ..Default::default()
         });
-        let paths = ["role", "availability", "down_after"].map(String::from).into();
+        let given = [args.down_after.map(|_| "down_after"), args.relay.map(|_| "relay")];
+        let paths = ["role", "availability"].into_iter().chain(given.into_iter().flatten());
+        let paths = paths.map(String::from).collect();
         request.update_mask = Some(weft_proto::well_known::FieldMask { paths });
     }
     request

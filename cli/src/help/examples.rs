@@ -24,6 +24,7 @@ pub const EXAMPLES: &[(&[&str], &str)] = &[
         "weft cluster join-token worker\nweft cluster join-token -q --ttl 1h --uses 2 manager",
     ),
     (&["cluster leave"], "weft cluster leave"),
+    (&["node links"], "weft node links\nweft node links --filter path=relay n2"),
     (&["node ls"], "weft node ls\nweft node ls --filter role=manager"),
     (
         &["node update"],

@@ -728,6 +728,7 @@ fn links() -> NodeLinksResponse {
                 sent_bytes: 1_214_567,
                 received_bytes: 12_340,
                 drops: [count("replayed", 2), count("forged", 3)].into(),
+                ..Default::default()
             },
             TunnelPeer {
                 node_id: id("3"),
@@ -737,7 +738,27 @@ fn links() -> NodeLinksResponse {
             },
         ],
         drops: [count("malformed", 9)].into(),
+        relaying: None,
     }
+}
+
+#[tokio::test]
+async fn node_links_shows_each_path_and_why_it_is_not_direct() {
+    let daemon = daemon();
+    let mut links = links();
+    let relayed = &mut links.peers[0];
+    relayed.set_path(LinkPath::Relayed);
+    (relayed.relay, relayed.tls, relayed.why) = ("n1".into(), true, "no\x1b[2J UDP".into());
+    relayed.round_trip = Some(WireDuration { seconds: 0, nanos: 48_200_000 });
+    daemon.fake.state().links = vec![("n4".into(), links)];
+    let found = daemon.run("node links n4").await;
+    let lines = Vec::from_iter(found.out.lines().map(|it| Vec::from_iter(it.split_whitespace())));
+    assert_eq!(lines[0], ["PEER", "PATH", "RTT", "WHY"]);
+    assert_eq!(lines[1][..5], ["n2", "relay", "n1,", "TLS", "48ms"]);
+    assert_eq!(lines[2], ["n3", "unknown", "-"]);
+    assert!(!found.out.contains('\x1b'), "{}", found.out);
+    let found = daemon.run("node links -f path=relay --format {{.Peer}}:{{.Relay}} n4").await;
+    assert_eq!(found.out, "n2:n1\n");
 }
 
 #[tokio::test]

@@ -10,6 +10,7 @@ use weft_manager::manager::Manager;
 use weft_model::spec::Role;
 use weft_proto::convert::{details::with_reason, reason::Reason, status::LOCKED};
 use weft_worker::host::facts::FactError;
+use weft_worker::network::tunnel::Streams;
 
 use crate::{
     Settings, addresses, autolock, callbacks,
@@ -112,6 +113,8 @@ pub(super) async fn enter(
     tasks.spawn(moved::run(Arc::downgrade(node), Arc::clone(&joined)));
     tasks.spawn(public::run(Arc::downgrade(node), Arc::clone(&joined)));
     tasks.spawn(callbacks::run(Arc::downgrade(node), Arc::clone(&joined)));
+    let streams = Streams::new(&node.settings().run_dir, node.worker().assigned());
+    tasks.spawn(streams.keep_open(joined.identity.clone()));
     tasks.spawn(roots::run(Arc::downgrade(node), Arc::clone(&joined)));
     tasks.spawn(autolock::run(Arc::downgrade(node), Arc::clone(&joined)));
     Ok(())

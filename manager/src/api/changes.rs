@@ -72,7 +72,7 @@ pub(super) fn node(present: &NodeSpec, request: &UpdateNodeRequest) -> Result<No
         (Some(mask), new) => {
             let new = new.clone().unwrap_or_default();
             let merged = merge("NodeSpec", &node::spec(present), &new, mask)?;
-            next.labels = merged.labels;
+            (next.labels, next.relay) = (merged.labels, merged.relay);
             next.down_after = value::span(Field::DownAfter, merged.down_after.as_ref())?
                 .filter(|time| !time.is_zero());
             next.check_down_after()?;

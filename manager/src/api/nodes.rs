@@ -6,6 +6,7 @@ use tonic::{Code, Request, Response, Status};
 use weft_manager_controller::{forecast, ids::IdSource, keys, volumes::notices};
 use weft_model::{
     Command, Node, NodeId, Rejected, Rotation, State,
+    assignments::RELAYS_MAX,
     command::Force,
     object::NodeState,
     schema::level_of,
@@ -88,6 +89,7 @@ impl NodeService for Api {
                     hint: format!("allow TCP port {port} to it in all firewalls and routers"),
                 }));
             }
+            check_relay(state, &node, &spec).map_err(|rejected| refused(&rejected))?;
             if demotes(&node, &spec) {
                 let checked = votes::check_demotion(state, &manager.store().status(), &node);
                 checked.map_err(|rejected| refused(&rejected))?;
@@ -151,7 +153,7 @@ impl NodeService for Api {
         let asked = origin_of(&request)?.asked;
         let state = manager.current().await?;
         let node = resolve::node(&state, &request.get_ref().node, asked)?;
-        links(&manager, &node).await.map(Response::new)
+        links(&manager, &node, request.get_ref().measure).await.map(Response::new)
     }
 }
 
@@ -159,8 +161,26 @@ fn demotes(node: &Node, spec: &NodeSpec) -> bool {
     node.spec.role == Role::Manager && spec.role == Role::Worker
 }
 
+/// Refuses to make a node a relay that would not serve as one.
+fn check_relay(state: &State, node: &Node, spec: &NodeSpec) -> Result<(), Rejected> {
+    let is_chosen = |spec: &NodeSpec| spec.relay == Some(true);
+    let chosen = state.nodes().filter(|other| is_chosen(&other.spec));
+    let (why, hint) = if !is_chosen(spec) || is_chosen(&node.spec) {
+        return Ok(());
+    } else if node.description.closed {
+        let hint = "choose a node that all others can reach, such as one with a public address";
+        ("it is behind NAT or a firewall".to_owned(), hint)
+    } else if chosen.count() >= RELAYS_MAX {
+        (format!("{RELAYS_MAX} nodes are relays already"), "weft node update --relay=false NODE")
+    } else {
+        return Ok(());
+    };
+    let what = format!("node {} cannot be a relay", node.description.hostname);
+    Err(Rejected::Forbidden { what, why, hint: hint.to_owned() })
+}
+
 /// Reads the encrypted links from the node.
-async fn links(manager: &Manager, node: &Node) -> Result<NodeLinksResponse, Status> {
+async fn links(manager: &Manager, node: &Node, measure: bool) -> Result<NodeLinksResponse, Status> {
     let name = &node.description.hostname;
     let unreachable = |why: &str| {
         let hint = format!("check the node: weft node inspect {name}");
@@ -172,7 +192,7 @@ async fn links(manager: &Manager, node: &Node) -> Result<NodeLinksResponse, Stat
     let channel = manager.core.channels.node(&node.description.address.to_string(), node.id);
     let mut client =
         AgentServiceClient::new(channel.map_err(|error| unreachable(&error.to_string()))?);
-    match tokio::time::timeout(LINKS_WAIT, client.links(AgentLinksRequest {})).await {
+    match tokio::time::timeout(LINKS_WAIT, client.links(AgentLinksRequest { measure })).await {
         Ok(Ok(answer)) => Ok(answer.into_inner()),
         Ok(Err(status)) if status.code() == Code::Unavailable => Err(unreachable(status.message())),
         Ok(Err(status)) => {

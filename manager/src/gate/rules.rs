@@ -21,6 +21,7 @@ impl Callers {
     /// Callers with read access to the API, which shows neither keys nor tokens.
     pub const READ: Self = Self(Self::API.0 | Self::READER.0);
     pub const NODE: Self = Self(Self::MANAGER.0 | Self::WORKER.0);
+    pub const MANAGER_OR_LOCAL: Self = Self(Self::MANAGER.0 | Self::LOCAL.0);
     /// Members and former members.
     pub const NODE_OR_REMOVED: Self = Self(Self::NODE.0 | Self::REMOVED.0);
     /// Members, including those that have yet to prove it.
@@ -292,7 +293,7 @@ pub const RULES: &[Rule] = &[
     call("/weft.v1.AgentService/StopContainer", Callers::MANAGER, Node),
     call("/weft.v1.AgentService/KillContainer", Callers::MANAGER, Node),
     stream("/weft.v1.AgentService/Exec", Callers::MANAGER, Node),
-    call("/weft.v1.AgentService/Links", Callers::MANAGER, Node),
+    call("/weft.v1.AgentService/Links", Callers::MANAGER_OR_LOCAL, Node),
     call("/weft.v1.AgentService/Probe", Callers::MANAGER, Node),
     call("/weft.v1.AgentService/Doctor", Callers::LOCAL, Node),
     call("/grpc.health.v1.Health/Check", Callers::KNOWN, Node),

@@ -63,6 +63,9 @@ pub struct NodeSpec {
     /// Time without a heartbeat after which the node is down; `None`: that of the cluster.
     #[serde(default, skip_serializing_if = "is_default")]
     pub down_after: Option<Duration>,
+    /// Whether the node relays packets between closed nodes; `None`: while it is a manager.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub relay: Option<bool>,
 }
 
 impl NodeSpec {

@@ -40,6 +40,7 @@ impl State {
         let all_nodes = cluster(self) != cluster(next)
             || self.revoked_clients().ne(next.revoked_clients())
             || nodes.iter().any(moved)
+            || (nodes.iter().any(reached_otherwise) && (self.uses_relays() || next.uses_relays()))
             || services.iter().any(renamed)
             || externals.iter().any(|external| external.both().is_none());
         let mut touched = Concerned { all_nodes, ..Concerned::default() };
@@ -120,6 +121,16 @@ fn moved(node: &Pair<'_, Node>) -> bool {
         let known =
             |node: &Node| (node.description.announced(), node.description.private, node.spec.role);
         known(old) != known(new) || old.description.no_vxlan != new.description.no_vxlan
+    })
+}
+
+/// Returns whether a node has changed in something that relays and their users know.
+fn reached_otherwise(node: &Pair<'_, Node>) -> bool {
+    node.both().is_none_or(|(old, new)| {
+        let known = |node: &Node| (node.reach(node.offers_relay()), node.spec.relay);
+        known(old) != known(new)
+            || old.offers_relay() != new.offers_relay()
+            || old.description.engine_version != new.description.engine_version
     })
 }
 

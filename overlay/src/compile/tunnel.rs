@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use ipnet::{IpNet, Ipv4Net};
+use weft_wireguard::paths::{self, Paths, Usage};
 use weft_wireguard::{Config, Identity, Member};
 
 use super::{Facts, element, put_all};
@@ -58,6 +59,12 @@ pub(super) fn rows(device: &str, members: &BTreeMap<Mac, Member>, tunnel: &Tunne
 /// Adds the host's part of the tunnel that all encrypted networks share, and returns the objects in
 /// its namespace.
 pub(super) fn compile(host: &mut Objects, dataplane: &Dataplane, facts: Facts) -> Option<Objects> {
+    let paths = dataplane.paths.as_ref();
+    // A node without WireGuard in user space needs the engine for its paths alone.
+    put_all(
+        host,
+        paths.map(|it| Object::Wire(Config { paths: Some(it.clone()), ..Config::default() })),
+    );
     let tunnel = dataplane.tunnel.as_ref()?;
     let networks: Networks<'_> = encrypted(dataplane).collect();
     if networks.is_empty() {
@@ -65,13 +72,13 @@ pub(super) fn compile(host: &mut Objects, dataplane: &Dataplane, facts: Facts) -
     }
     match tunnel.engine {
         WireguardBackend::Userspace => {
-            put(host, Object::Wire(config(tunnel, &networks)));
+            put(host, Object::Wire(config(tunnel, paths, &networks)));
             None
         }
         WireguardBackend::Kernel => {
             put(host, Object::Namespace);
             let vtep = dataplane.underlay.as_ref().map(|underlay| underlay.vtep);
-            Some(namespace(tunnel, &networks, mtu::tunnel(facts.underlay_mtu, vtep)))
+            Some(namespace(tunnel, paths, &networks, mtu::tunnel(facts.underlay_mtu, vtep)))
         }
     }
 }
@@ -94,7 +101,7 @@ pub(super) fn members(network: &Network) -> Option<&BTreeMap<Mac, Member>> {
     }
 }
 
-fn config(tunnel: &Tunnel, networks: &Networks<'_>) -> Config {
+fn config(tunnel: &Tunnel, paths: Option<&Paths>, networks: &Networks<'_>) -> Config {
     let network = |(vni, members): (&u32, &&BTreeMap<Mac, Member>)| {
         let members = members.iter().map(|(mac, member)| (mac.0, member.clone())).collect();
         (*vni, weft_wireguard::Network { device: names::vxlan(*vni), members })
@@ -103,10 +110,11 @@ fn config(tunnel: &Tunnel, networks: &Networks<'_>) -> Config {
         identities: tunnel.identities.clone(),
         nodes: tunnel.nodes.clone(),
         networks: networks.iter().map(network).collect(),
+        paths: paths.cloned(),
     }
 }
 
-fn namespace(tunnel: &Tunnel, networks: &Networks<'_>, mtu: u32) -> Objects {
+fn namespace(tunnel: &Tunnel, paths: Option<&Paths>, networks: &Networks<'_>, mtu: u32) -> Objects {
     let mut inside = Objects::new();
     put(
         &mut inside,
@@ -117,7 +125,7 @@ fn namespace(tunnel: &Tunnel, networks: &Networks<'_>, mtu: u32) -> Objects {
         put(&mut inside, setting(*path, value));
     }
     for identity in &tunnel.identities {
-        device(&mut inside, identity, tunnel, mtu);
+        device(&mut inside, identity, tunnel, paths, mtu);
     }
     let source = tunnel.identities.first();
     for address in tunnel.nodes.values().flat_map(|node| &node.identities).map(|key| key.address) {
@@ -130,7 +138,13 @@ fn namespace(tunnel: &Tunnel, networks: &Networks<'_>, mtu: u32) -> Objects {
 
 /// Adds the WireGuard device of one of our keys. All keys of all nodes are its peers, because each
 /// node chooses by itself which pair of keys it uses.
-fn device(inside: &mut Objects, identity: &Identity, tunnel: &Tunnel, mtu: u32) {
+fn device(
+    inside: &mut Objects,
+    identity: &Identity,
+    tunnel: &Tunnel,
+    paths: Option<&Paths>,
+    mtu: u32,
+) {
     let name = names::wireguard(identity.address);
     let alias = names::alias(TUNNEL_ID);
     put(inside, Object::Link(name.clone(), Link::new(LinkKind::WireGuard, alias, mtu)));
@@ -140,9 +154,12 @@ fn device(inside: &mut Objects, identity: &Identity, tunnel: &Tunnel, mtu: u32) 
         let (link, key) = (name.clone(), identity.private_key);
         put(inside, Object::Secret(Secret { link, key, port: *port }));
     }
-    for node in tunnel.nodes.values() {
+    for (number, node) in &tunnel.nodes {
+        let paths =
+            paths.filter(|it| it.peers.get(number).is_some_and(|it| it.usage != Usage::Never));
         for key in &node.identities {
-            let endpoint = key.ports.first().map(|port| SocketAddr::new(node.endpoint, *port));
+            let direct = key.ports.first().map(|port| SocketAddr::new(node.endpoint, *port));
+            let endpoint = paths.map(|it| (paths::detour(key.address), it.port).into()).or(direct);
             let peer = Peer {
                 link: name.clone(),
                 key: key.public_key,

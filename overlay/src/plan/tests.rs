@@ -348,3 +348,33 @@ fn incomplete_state_keeps_the_engine_configuration() {
     });
     assert_eq!(keys, Some(2));
 }
+
+#[test]
+fn kernel_sends_to_a_closed_node_through_the_engine_wherever_it_has_moved() {
+    use weft_wireguard::paths::{PathPeer, Paths, Usage};
+    let (keys, addresses) = (Vec::new(), Vec::new());
+    let peer = PathPeer { keys, addresses, is_relay: false, usage: Usage::Always };
+    let paths = Paths {
+        number: 1,
+        port: 51819,
+        keys: Vec::new(),
+        wireguard_port: 51820,
+        lanes: 1,
+        addresses: Vec::new(),
+        relay_rate: None,
+        peers: [(2, peer)].into(),
+    };
+    let facts = Facts { underlay_mtu: Some(1500), ..Facts::default() };
+    let wanted = compile(&Dataplane { paths: Some(paths), ..encrypted() }, facts);
+    for endpoint in [None, "203.0.113.9:4000".parse().ok()] {
+        let mut seen = compile(&encrypted(), facts).state;
+        for object in seen.namespaces.get_mut(&Netns::Tunnel).unwrap().values_mut() {
+            if let Object::Peer(peer) = object {
+                peer.endpoint = endpoint;
+            }
+        }
+        let ops = plan(&wanted, seen, Completeness::Complete);
+        let has = |part: &str| ops.iter().any(|op| op.to_string().contains(part));
+        assert!(ops.len() == 2 && has("weft wire") && has("endpoint 127.64.0.4:51819"), "{ops:#?}");
+    }
+}

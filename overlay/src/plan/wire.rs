@@ -36,6 +36,11 @@ fn union(desired: &Config, old: &Config) -> Config {
             there.members.entry(*mac).or_insert_with(|| member.clone());
         }
     }
+    if let (Some(paths), Some(old)) = (&mut all.paths, &old.paths) {
+        for (number, peer) in &old.peers {
+            paths.peers.entry(*number).or_insert_with(|| peer.clone());
+        }
+    }
     all
 }
 

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use crate::paths::PathsStatus;
+use crate::paths::{PathStatus, PathsStatus, Way};
 
 /// Why a packet was dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -46,6 +46,19 @@ pub struct Status {
     pub devices: BTreeMap<u32, String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paths: Option<PathsStatus>,
+}
+
+impl Status {
+    /// Returns the path in use to a node that has a detour, if it answers.
+    pub fn path(&self, node: u64) -> Option<PathStatus> {
+        let direct = self.peers.get(&node).and_then(|peer| peer.endpoint.zip(peer.round_trip));
+        match direct {
+            Some((to, round_trip)) => {
+                Some(PathStatus { way: Way::Udp(to), round_trip, obstacle: None })
+            }
+            None => self.paths.as_ref()?.peers.get(&node).copied(),
+        }
+    }
 }
 
 /// Status of the link to one node; sums over its keys and lanes.

@@ -74,12 +74,13 @@ pub fn state(state: NodeState) -> v1::NodeState {
 }
 
 pub fn spec(spec: &NodeSpec) -> v1::NodeSpec {
-    let NodeSpec { role, availability, labels, down_after } = spec.clone();
+    let NodeSpec { role, availability, labels, down_after, relay } = spec.clone();
     v1::NodeSpec {
         role: self::role(role).into(),
         availability: self::availability(availability).into(),
         labels,
         down_after: down_after.map(value::duration),
+        relay,
     }
 }
 

@@ -135,6 +135,7 @@ mod tests {
             data_path: "10.0.0.1".parse().unwrap(),
             number: 7,
             tunnel: Some(TunnelItem { generations: vec![2, 1] }),
+            relaying: None,
             volumes: Default::default(),
             sites: Default::default(),
         };

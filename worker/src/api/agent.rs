@@ -1,6 +1,8 @@
 //! Service for managers: a node's task containers, their output, and the state of its encrypted
 //! links. Administrators call it on their own node for `weft doctor`.
 
+use std::net::SocketAddr;
+
 use futures::future::BoxFuture;
 use tonic::{Request, Response, Status, Streaming};
 use weft_model::{TaskId, spec::Field};
@@ -9,8 +11,8 @@ use weft_proto::{
     v1::{
         AgentLinksRequest, AgentLogsRequest, ContainerLogsRequest, DoctorFinding, DoctorRequest,
         DoctorResponse, DoctorSeverity, ExecRequest, GetContainerRequest, GetContainerResponse,
-        KillContainerRequest, KillContainerResponse, NodeLinksResponse, ProbeRequest,
-        ProbeResponse, StopContainerRequest, StopContainerResponse,
+        KillContainerRequest, KillContainerResponse, LinkPath, NodeLinksResponse, ProbeRequest,
+        ProbeResponse, StopContainerRequest, StopContainerResponse, TunnelPeer,
         agent_service_server::AgentService,
     },
 };
@@ -20,7 +22,7 @@ use super::actions::{self, Actions};
 use super::exec::{self, Answers};
 use super::logs::{self, Records};
 use super::{Reply, RetryCache, Sources, blocking, refusal, simulated};
-use crate::diagnostics::doctor::{Facts, Finding, Severity, examine, ports};
+use crate::diagnostics::doctor::{Facts, Finding, Severity, examine, ping, ports};
 use crate::{network::desired::AssignmentIndex, worker::Worker};
 
 /// Collects the facts of this node, including those of the cluster.
@@ -152,11 +154,15 @@ impl AgentService for AgentApi {
         exec::once(&self.retries, &start, run).await.map(Response::new)
     }
 
-    async fn links(&self, _request: Request<AgentLinksRequest>) -> Reply<NodeLinksResponse> {
-        match &self.sources.links {
-            Some(links) => links.look().await.map(Response::new),
-            None => Ok(Response::new(NodeLinksResponse::default())),
+    async fn links(&self, request: Request<AgentLinksRequest>) -> Reply<NodeLinksResponse> {
+        let Some(links) = &self.sources.links else {
+            return Ok(Response::new(NodeLinksResponse::default()));
+        };
+        let mut links = links.look().await?;
+        if request.get_ref().measure {
+            measure(&mut links.peers).await;
         }
+        Ok(Response::new(links))
     }
 
     async fn probe(&self, request: Request<ProbeRequest>) -> Reply<ProbeResponse> {
@@ -179,5 +185,20 @@ impl AgentService for AgentApi {
         let facts = (self.gather.as_ref().ok_or_else(simulated)?)().await?;
         let findings = examine(&facts).iter().map(doctor_finding).collect();
         Ok(Response::new(DoctorResponse { findings }))
+    }
+}
+
+/// Adds the round trips of the direct links that have no probes, if their nodes answer ICMP.
+async fn measure(peers: &mut [TunnelPeer]) {
+    let address = |peer: &TunnelPeer| {
+        let endpoint = peer.endpoint.parse::<SocketAddr>().ok();
+        Some(endpoint.filter(|_| !peer.probed && peer.path() == LinkPath::Direct)?.ip())
+    };
+    let addresses = Vec::from_iter(peers.iter().filter_map(address));
+    let times = tokio::task::spawn_blocking(move || ping::round_trips(&addresses)).await;
+    let times = times.unwrap_or_default();
+    for peer in peers {
+        let time = address(peer).and_then(|address| times.get(&address));
+        peer.round_trip = time.copied().map(value::duration).or(peer.round_trip);
     }
 }

@@ -9,6 +9,7 @@
 
 pub mod family;
 mod of_local;
+mod of_paths;
 
 use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 
@@ -323,6 +324,7 @@ fn links(reading: &Reading) -> Vec<Family> {
             unattributed,
         ),
     ]);
+    all.extend(of_paths::families(links));
     all
 }
 

@@ -26,6 +26,7 @@ mod local;
 mod names;
 mod near;
 pub mod own;
+mod paths;
 mod policy;
 mod ports;
 mod services;

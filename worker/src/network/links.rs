@@ -1,17 +1,25 @@
 //! Status of this node's encrypted links.
 
-use std::{collections::BTreeMap, sync::Arc};
+mod path;
+
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
 use tokio::sync::watch;
 use tonic::Status;
-use weft_model::NodeId;
+use weft_model::{NodeId, assignments::RelayingItem};
 use weft_overlay::{
     Reconciler,
-    wireguard::{PeerStatus, Reason},
+    wireguard::{
+        self, PeerStatus, Reason,
+        paths::{Paths, PathsStatus, Usage},
+    },
 };
-use weft_proto::v1::{NodeLinksResponse, TunnelPeer};
+use weft_proto::v1::{NodeLinksResponse, Relaying, TunnelPeer};
 
-use super::{desired::AssignmentIndex, tunnel::LocalTunnel};
+use super::{
+    desired::AssignmentIndex,
+    tunnel::{LocalTunnel, streams::engine_status},
+};
 use crate::cluster::Assigned;
 
 /// Source of the status.
@@ -23,6 +31,8 @@ pub struct Links {
     pub end: watch::Receiver<Arc<LocalTunnel>>,
     /// Assignments, which list the other nodes.
     pub assigned: watch::Receiver<Assigned>,
+    /// Directory of the userspace process, which also has the paths of the kernel's WireGuard.
+    pub run_dir: PathBuf,
 }
 
 impl Links {
@@ -30,16 +40,57 @@ impl Links {
     pub async fn look(&self) -> Result<NodeLinksResponse, Status> {
         let (_, assignments) = self.assigned.borrow().clone();
         let indexed = AssignmentIndex::new(&assignments);
-        let tunnel = indexed.tunnel(&self.end.borrow());
-        let Some(tunnel) = tunnel else { return Ok(NodeLinksResponse::default()) };
-        let looked = self.kernel.tunnel_status(tunnel).await;
-        let looked = looked.map_err(|error| Status::unavailable(error.to_string()))?;
-        let status = looked.map_err(|error| Status::unavailable(error.to_string()))?;
-        let peers = indexed.peers.iter().map(|(id, item)| {
+        let end = Arc::clone(&self.end.borrow());
+        let (tunnel, paths) = (indexed.tunnel(&end), indexed.paths(&end));
+        let mut status = wireguard::Status::default();
+        let has_links = tunnel.is_some();
+        if let Some(tunnel) = tunnel {
+            let looked = self.kernel.tunnel_status(tunnel).await;
+            let looked = looked.map_err(|error| Status::unavailable(error.to_string()))?;
+            status = looked.map_err(|error| Status::unavailable(error.to_string()))?;
+        }
+        if paths.is_some() && status.paths.is_none() {
+            let silent = || Status::unavailable("the process weft wire does not answer");
+            status.paths = engine_status(&self.run_dir).await.ok_or_else(silent)?.paths;
+        }
+        let probing = indexed.relaying().zip(paths.as_ref());
+        let peers = indexed.peers.iter().filter(|_| has_links).map(|(id, item)| {
             let seen = status.peers.get(&item.number).cloned().unwrap_or_default();
-            peer(*id, &item.hostname, &seen)
+            let mut peer = peer(*id, &item.hostname, &seen);
+            let ends = probing.and_then(|(relaying, paths)| {
+                let is_probed = paths.peers.get(&item.number)?.usage != Usage::Never;
+                relaying.nodes.get(id).filter(|_| is_probed).map(|other| (relaying, other))
+            });
+            match ends {
+                Some(ends) => path::probed(&mut peer, ends, status.path(item.number)),
+                None => path::of_open_nodes(&mut peer, &seen),
+            }
+            peer
         });
-        Ok(NodeLinksResponse { peers: peers.collect(), drops: drops(&status.drops) })
+        let (peers, seen) = (peers.collect(), status.paths.clone().unwrap_or_default());
+        let relaying = probing.map(|(item, paths)| relaying(item, paths, seen));
+        Ok(NodeLinksResponse { peers, drops: drops(&status.drops), relaying })
+    }
+}
+
+fn relaying(item: &RelayingItem, paths: &Paths, seen: PathsStatus) -> Relaying {
+    let is_used = |number| paths.peers.get(&number).is_some_and(|peer| peer.is_relay);
+    let relays = item.nodes.iter().filter(|(_, node)| is_used(node.number)).map(|(id, relay)| {
+        let mut peer = peer(*id, &relay.hostname, &PeerStatus::default());
+        path::probed(&mut peer, (item, relay), seen.peers.get(&relay.number).copied());
+        peer
+    });
+    Relaying {
+        port: paths.port.into(),
+        relays: relays.collect(),
+        is_relay: item.own.is_relay,
+        relayed_bytes: seen.relayed,
+        drops: seen
+            .drops
+            .iter()
+            .map(|(reason, count)| (reason.word().to_owned(), *count))
+            .collect(),
+        error: seen.error.unwrap_or_default(),
     }
 }
 
@@ -55,6 +106,7 @@ fn peer(id: NodeId, hostname: &str, seen: &PeerStatus) -> TunnelPeer {
         sent_bytes: seen.sent,
         received_bytes: seen.received,
         drops: drops(&seen.drops),
+        ..TunnelPeer::default()
     }
 }
 

@@ -1,8 +1,10 @@
 //! This node's end of the encrypted links between nodes. [`choice`] selects the WireGuard
-//! implementation, and [`process`] runs the one in user space.
+//! implementation, [`process`] runs the one in user space, and [`streams`] connects it to relays
+//! over TLS.
 
 pub mod choice;
 pub mod process;
+pub mod streams;
 
 use std::collections::BTreeMap;
 
@@ -11,6 +13,7 @@ use weft_overlay::wireguard::Key;
 
 pub use choice::{Choice, NoWireguard, WireguardConfig};
 pub use process::Process;
+pub use streams::Streams;
 
 /// This node's end of the tunnel: implementation, keys and NAT.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -89,7 +89,8 @@ impl Worker {
         let kernel = LiveKernel::open(&config.run_dir, port_holders)?;
         let firewalls = kernel.firewalls();
         let run_key = RunKey::open(&config.run_dir, config.encrypt).map_err(StartError::RunKey)?;
-        let wireguard = Wireguard { choice, kernel: Some(kernel.reconciler()), run_key };
+        let link_source = Some((kernel.reconciler(), config.run_dir.clone()));
+        let wireguard = Wireguard { choice, kernel: link_source, run_key };
         Volumes::new(&config.state_dir).remove_leftovers();
         let images = Images::open(&config.state_dir, config.registries.clone())?;
         let state_dir = &config.state_dir;
@@ -223,7 +224,8 @@ impl Worker {
         }
         running.spawn(Arc::clone(&keys).follow(told.clone(), context.reconciler.status()));
         running.spawn(Arc::clone(&keys).follow_nat(session_status.subscribe()));
-        let links = |kernel| Links { kernel, end: keys.end(), assigned: told.clone() };
+        let links =
+            |(kernel, run_dir)| Links { kernel, end: keys.end(), assigned: told.clone(), run_dir };
         let links = link_source.map(links);
         running.spawn(tasks::run(Arc::clone(&context), Arc::clone(&reports), leftovers));
         running.spawn(Arc::clone(&attachments).run());
@@ -250,8 +252,8 @@ impl Worker {
 /// WireGuard implementation, and the encryption of its keys on disk.
 struct Wireguard {
     choice: Choice,
-    /// Source of the links' status.
-    kernel: Option<Arc<Reconciler>>,
+    /// Source of the links' status, and the run directory.
+    kernel: Option<(Arc<Reconciler>, PathBuf)>,
     run_key: RunKey,
 }
 

@@ -11,6 +11,7 @@ pub mod event;
 pub mod exec;
 pub mod image;
 pub mod info;
+pub mod links;
 pub mod meta;
 pub mod mount;
 pub mod network;

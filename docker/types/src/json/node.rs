@@ -37,6 +37,7 @@ objects! {
         "Availability" availability: String,
         /// Clients send back what they have read, so an update keeps the stored value.
         "DownAfter" down_after: Option<u64> [omitempty ignored],
+        "Relay" relay: Option<bool> [omitempty ignored],
     }
 
     pub struct Description: Read {
@@ -147,14 +148,21 @@ impl Node {
 impl NodeSpec {
     fn new(spec: v1::NodeSpec) -> Self {
         let (role, availability) = (role(spec.role()), availability(spec.availability()));
-        let v1::NodeSpec { labels, role: _, availability: _, down_after } = spec;
+        let v1::NodeSpec { labels, role: _, availability: _, down_after, relay } = spec;
         let down_after = down_after.map(|span| nanoseconds(Some(span)));
-        Self { name: (), labels, role: role.into(), availability: availability.into(), down_after }
+        Self {
+            name: (),
+            labels,
+            role: role.into(),
+            availability: availability.into(),
+            down_after,
+            relay,
+        }
     }
 
     pub fn into_proto(self, report: &mut Report) -> v1::NodeSpec {
         let roles = [v1::Role::Worker, v1::Role::Manager].map(|it| (role(it), it));
-        let Self { name: (), labels, role, availability, down_after: _ } = self;
+        let Self { name: (), labels, role, availability, down_after: _, relay: _ } = self;
         let role = report.choice("Role", &role, &roles).into();
         let availability = parse_availability(&availability, report).into();
         // A default could demote a manager, or bring tasks back to a drained node.
@@ -163,7 +171,7 @@ impl NodeSpec {
                 report.refuse(key, "a valid value is required");
             }
         }
-        v1::NodeSpec { role, availability, labels, down_after: None }
+        v1::NodeSpec { role, availability, labels, down_after: None, relay: None }
     }
 }
 

@@ -6,7 +6,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use weft_model::tunnel::LANES_MAX;
 use weft_proto::v1;
 
-use super::meta::nanoseconds;
+use super::{links, meta::nanoseconds};
 use crate::{
     objects,
     text::{
@@ -44,6 +44,10 @@ objects! {
         "SentBytes" sent_bytes: u64,
         "ReceivedBytes" received_bytes: u64,
         "Drops" drops: BTreeMap<String, u64>,
+        /// As in `weft node links`.
+        "Path" path: Option<String> [omitempty],
+        "RoundTrip" round_trip: Option<u64> [omitempty],
+        "Why" why: String [omitempty],
     }
 }
 
@@ -90,9 +94,28 @@ impl Link {
             sent_bytes,
             received_bytes,
             drops,
+            round_trip,
+            why,
+            path: _,
+            relay: _,
+            tls: _,
+            probed: _,
+            node_away: _,
         } = peer.clone();
         let handshake_age = handshake_age.map(|age| nanoseconds(Some(age)));
-        Self { node_id, hostname, endpoint, handshake_age, sent_bytes, received_bytes, drops }
+        let (path, round_trip) = (links::path(peer), round_trip.map(|it| nanoseconds(Some(it))));
+        Self {
+            node_id,
+            hostname,
+            endpoint,
+            handshake_age,
+            sent_bytes,
+            received_bytes,
+            drops,
+            path,
+            round_trip,
+            why,
+        }
     }
 }
 
@@ -185,9 +208,10 @@ fn row(peer: &v1::TunnelPeer) -> Vec<String> {
         Some(age) => format!("{} ago", human(age.seconds)),
         None => "never".to_owned(),
     };
+    let endpoint = links::path(peer).filter(|_| peer.endpoint.is_empty());
     vec![
         one_line(&peer.hostname),
-        one_line(&peer.endpoint),
+        one_line(endpoint.as_ref().unwrap_or(&peer.endpoint)),
         handshake,
         size::human(peer.sent_bytes),
         size::human(peer.received_bytes),

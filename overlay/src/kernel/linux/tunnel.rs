@@ -13,7 +13,7 @@ use crate::kernel::netns::NetnsHandle;
 use crate::kernel::nft::{family, ruleset, ruleset::Skeletons};
 use crate::kernel::route::link::Losses;
 use crate::kernel::socket::Socket;
-use crate::kernel::state::{Object, Objects, Op, Table, Verb};
+use crate::kernel::state::{Object, Objects, Op, Table, Verb, is_detour};
 use crate::kernel::wireguard::{self, Device, Family, SeenPeer};
 use crate::kernel::{KernelError, route, sysctl};
 
@@ -85,8 +85,9 @@ impl TunnelNamespace {
     /// moved, which the kernel learns from its packets; then the endpoint that we last set counts,
     /// if it is known.
     fn endpoint(&self, link: &str, peer: &SeenPeer, now: SystemTime) -> Option<SocketAddr> {
-        match peer.is_alive(now) {
-            true => self.endpoints.get(&(link.to_owned(), peer.key)).copied(),
+        let set = self.endpoints.get(&(link.to_owned(), peer.key)).copied();
+        match peer.is_alive(now) && !is_detour(set) && !is_detour(peer.endpoint) {
+            true => set,
             false => peer.endpoint,
         }
     }

@@ -36,6 +36,8 @@ const FINDING: usize = 6;
 const FINDINGS: usize = 180 * FINDING;
 /// Time for which a probe counts, as in the host's table.
 const KEPT: Duration = Duration::from_secs(25);
+/// Time for which it still counts after the path has changed; new probes arrive meanwhile.
+const KEPT_AFTER_CHANGE: Duration = Duration::from_secs(5);
 /// Room for the large probes of a thousand nodes.
 const BUFFER: i32 = 16 << 20;
 /// Most probes that are read from a network at a time, because a sender may be faster.
@@ -159,6 +161,14 @@ impl EncryptedPaths {
                 segment.send(&vec![0; (size - segment.overhead) as usize]);
             }
         }
+    }
+
+    /// Lets the findings about a node expire soon, because its packets take another path.
+    pub fn outdate(&mut self, node: IpAddr, now: Instant) {
+        let Some(then) = now.checked_sub(KEPT - KEPT_AFTER_CHANGE) else { return };
+        let heard = self.heard.range_mut((node, 0)..=(node, u32::MAX)).map(|(_, at)| at);
+        let told = self.told.get_mut(&node).map(|(_, at)| at);
+        heard.chain(told).for_each(|at| *at = then.min(*at));
     }
 
     fn finding(&self, node: &IpAddr) -> Option<[u8; FINDING]> {

@@ -41,6 +41,7 @@ pub use rule::{Rule, RuleAction, RuleMatch};
 pub use switch::{Switch, SwitchPort};
 pub use sysctl::Setting;
 pub(crate) use sysctl::setting;
+pub(crate) use tunnel::is_detour;
 pub use tunnel::{Peer, Secret};
 
 /// Behaviour of one kind of object, implemented for references to the fields of its variant of

@@ -127,12 +127,14 @@ impl<'a> ObjectKind<'a> for &'a Peer {
     }
 
     fn is_satisfied_by(self, observed: Self) -> bool {
-        Peer { endpoint: observed.endpoint.or(self.endpoint), ..observed.clone() } == *self
+        let assumed = self.endpoint.filter(|_| !is_detour(self.endpoint));
+        Peer { endpoint: observed.endpoint.or(assumed), ..observed.clone() } == *self
     }
 
-    /// The endpoint is set only if another one was set before.
+    /// The endpoint is set only if another one was set before, or if it is a detour.
     fn update(self, old: Self) -> Update {
-        let moved = old.endpoint.is_some() && old.endpoint != self.endpoint;
+        let moved =
+            (old.endpoint.is_some() || is_detour(self.endpoint)) && old.endpoint != self.endpoint;
         let endpoint = self.endpoint.filter(|_| moved);
         Update::ChangeWith(Object::Peer(Peer { endpoint, ..self.clone() }))
     }
@@ -155,6 +157,12 @@ impl<'a> ObjectKind<'a> for &'a Peer {
             put(objects, Object::Peer(peer));
         }
     }
+}
+
+/// Returns whether an endpoint leads to `weft wire`, which finds the path. A peer must not move
+/// away from such an endpoint, nor stay at one that was given up.
+pub(crate) fn is_detour(endpoint: Option<SocketAddr>) -> bool {
+    endpoint.is_some_and(|endpoint| endpoint.ip().is_loopback())
 }
 
 fn allowed_ip(net: &IpNet) -> WireguardAllowedIp {

@@ -96,6 +96,7 @@ impl<'a> Node<'a> {
             identities: vec![identity],
             nodes: others.iter().map(node).collect(),
             networks: BTreeMap::from([(VNI, network)]),
+            paths: None,
         }
     }
 

@@ -304,7 +304,7 @@ fn config(ours: Key, peer: &StaticSecret) -> Config {
     let node = Node { endpoint, identities: vec![identity], keepalive: None };
     let identities = vec![Identity { private_key: ours, address: OUTER[0], ports: vec![PORT] }];
     let (nodes, networks) = (BTreeMap::from([(NODE, node)]), BTreeMap::from([(VNI, network)]));
-    Config { identities, nodes, networks }
+    Config { identities, nodes, networks, paths: None }
 }
 
 /// Packets from the network in several steps: unknown senders, corrupted messages of the peer, and

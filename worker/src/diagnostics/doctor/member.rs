@@ -2,6 +2,7 @@
 
 mod links;
 mod quorum;
+mod relays;
 
 use std::{net::IpAddr, time::Duration};
 

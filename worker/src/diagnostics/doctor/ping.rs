@@ -45,12 +45,19 @@ pub fn answers(addresses: &[IpAddr], size: u32) -> BTreeMap<IpAddr, bool> {
             if silent.is_empty() {
                 continue;
             }
-            for from in ask(&silent, v6, size).unwrap_or_default() {
+            for (from, _) in ask(&silent, v6, size).unwrap_or_default() {
                 found.insert(from, true);
             }
         }
     }
     found
+}
+
+/// Returns the round trip of one small packet to each address that responds.
+pub fn round_trips(addresses: &[IpAddr]) -> BTreeMap<IpAddr, Duration> {
+    let (v6, v4): (Vec<IpAddr>, Vec<IpAddr>) = addresses.iter().partition(|to| to.is_ipv6());
+    let asked = [(v4, false), (v6, true)].into_iter().filter(|(all, _)| !all.is_empty());
+    asked.flat_map(|(all, v6)| ask(&all, v6, SMALL).unwrap_or_default()).collect()
 }
 
 /// Returns the largest tested size below `size` that the address responds to, or `None`.
@@ -69,23 +76,26 @@ pub fn largest(address: IpAddr, size: u32) -> Option<u32> {
     Some(low)
 }
 
-/// Sends one echo request to each address, and returns those that respond in time.
-fn ask(addresses: &[IpAddr], v6: bool, size: u32) -> io::Result<Vec<IpAddr>> {
+/// Sends one echo request to each address, and returns the round trips of those that respond in
+/// time.
+fn ask(addresses: &[IpAddr], v6: bool, size: u32) -> io::Result<BTreeMap<IpAddr, Duration>> {
     let (socket, raw) = open(v6)?;
     let id = rand::random::<u16>();
+    let mut sent = BTreeMap::new();
     for (number, to) in (0u16..).zip(addresses) {
+        sent.insert(*to, Instant::now());
         // A packet that the host itself blocks counts as unanswered.
         let _ = socket.send_to(&packet(v6, id, number, size), &SocketAddr::new(*to, 0).into());
     }
     let until = Instant::now() + WAIT;
-    let mut answered = Vec::new();
-    while answered.len() < addresses.len() && is_readable(&socket, until)? {
+    let mut answered = BTreeMap::new();
+    while answered.len() < sent.len() && is_readable(&socket, until)? {
         let Ok((from, bytes)) = receive(&socket) else { continue };
         let message = if raw && !v6 { after_ipv4(&bytes) } else { &bytes[..] };
         let number = reply(message, v6, raw.then_some(id));
         let asked = number.and_then(|number| addresses.get(usize::from(number)));
-        if asked == Some(&from) && !answered.contains(&from) {
-            answered.push(from);
+        if let Some(sent) = sent.get(&from).filter(|_| asked == Some(&from)) {
+            answered.entry(from).or_insert_with(|| sent.elapsed());
         }
     }
     Ok(answered)

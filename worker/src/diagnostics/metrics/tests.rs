@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use weft_model::Assignments;
-use weft_proto::v1::TunnelPeer;
+use weft_proto::v1::{Relaying, TunnelPeer};
 
 use super::*;
 use crate::cluster::Source;
@@ -64,6 +64,7 @@ fn link_metrics_are_labelled_by_node_and_reason() {
             ..TunnelPeer::default()
         }],
         drops: [("malformed".to_owned(), 1)].into(),
+        relaying: Some(Relaying { relayed_bytes: 5, ..Relaying::default() }),
     });
     let text = text_of(&reading);
     has(&text, "weft_assignments_revision{} 7.0");
@@ -72,6 +73,7 @@ fn link_metrics_are_labelled_by_node_and_reason() {
         "weft_link_dropped_packets_total{node_id=\"ab\",hostname=\"n2\",reason=\"forged\"} 3";
     has(&text, dropped);
     has(&text, "weft_link_dropped_packets_unattributed_total{reason=\"malformed\"} 1");
+    has(&text, "weft_relay_forwarded_bytes_total{} 5");
     // Without a handshake there is no age.
     assert!(!text.contains("link_handshake_age"), "{text}");
 }

@@ -106,7 +106,11 @@ impl HostKernel for LiveKernel {
         scope: Scope,
     ) -> Result<Report, Gone> {
         let tunnel = desired.tunnel.as_ref();
-        let needed = tunnel.is_some_and(|tunnel| tunnel.engine == WireguardBackend::Userspace);
+        let needed = desired.paths.is_some()
+            || tunnel.is_some_and(|tunnel| tunnel.engine == WireguardBackend::Userspace);
+        if desired.paths.is_some() {
+            self.process.end_if_without_paths().await;
+        }
         if needed && let Err(error) = self.process.ensure().await {
             tracing::error!(%error, source = ?std::error::Error::source(&error), "failed to run the userspace WireGuard process");
         }

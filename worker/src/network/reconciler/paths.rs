@@ -1,19 +1,24 @@
 //! Timing of the path MTU probes.
 
 use std::{
+    collections::BTreeMap,
     fs,
+    net::IpAddr,
     path::{Path, PathBuf},
     time::Duration,
 };
 
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 use weft_overlay::{
     Dataplane, Overlay,
     kernel::{
         KernelError,
         probe::{EncryptedPaths, PathMtus, Paths, ProbeReader},
     },
+    wireguard::paths::{Usage, Way},
 };
+
+use crate::network::tunnel::streams::engine_status;
 
 /// Interval at which the received probes are read.
 const READ: Duration = Duration::from_secs(1);
@@ -41,7 +46,7 @@ impl PathMonitor {
         let (mut reader, now) = (ProbeReader::open()?, Instant::now());
         // The limits of an earlier daemon stay in place.
         let known = reader.read().unwrap_or_default();
-        let encrypted = EncryptedMonitor::open(run_dir.join(NARROW_FILE), now);
+        let encrypted = EncryptedMonitor::open(run_dir, now);
         Ok(Self { reader, paths: None, known, next_read: now, next_send: now, encrypted })
     }
 
@@ -58,6 +63,7 @@ impl PathMonitor {
         if self.encrypted.paths.follow(desired, mtu) {
             self.encrypted.settle(Instant::now());
         }
+        self.encrypted.follow_detours(desired);
         let overlays = desired.networks.values().filter_map(|network| network.kind.overlay());
         // These probes are neither encrypted nor authenticated.
         let plain = overlays.filter(|overlay| !matches!(overlay, Overlay::Encrypted(_)));
@@ -82,6 +88,7 @@ impl PathMonitor {
         }
         loop {
             sleep_until(self.next_read).await;
+            self.encrypted.notice_other_ways().await;
             let (now, before) = (Instant::now(), self.known());
             self.next_read = now + READ;
             self.probe_plain(now);
@@ -117,6 +124,9 @@ impl PathMonitor {
 /// Timing of the probes inside encrypted networks.
 struct EncryptedMonitor {
     paths: EncryptedPaths,
+    run_dir: PathBuf,
+    /// Endpoint and last way of the nodes whose paths can change, by number.
+    ways: BTreeMap<u64, (IpAddr, Option<Way>)>,
     file: PathBuf,
     next_send: Instant,
     /// While probes wait for [`SETTLE`]: the time after which no further change delays them.
@@ -124,10 +134,40 @@ struct EncryptedMonitor {
 }
 
 impl EncryptedMonitor {
-    fn open(file: PathBuf, now: Instant) -> Self {
+    fn open(run_dir: &Path, now: Instant) -> Self {
+        let (file, run_dir) = (run_dir.join(NARROW_FILE), run_dir.to_owned());
         let stored = fs::read(&file).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
         let paths = EncryptedPaths::new(stored.unwrap_or_default(), now.into_std());
-        Self { paths, file, next_send: now, deadline: None }
+        Self { paths, run_dir, ways: BTreeMap::new(), file, next_send: now, deadline: None }
+    }
+
+    fn follow_detours(&mut self, desired: &Dataplane) {
+        let peers = desired.paths.iter().flat_map(|paths| &paths.peers);
+        let ways =
+            peers.filter(|(_, peer)| peer.usage != Usage::Never).filter_map(|(number, _)| {
+                let endpoint = desired.tunnel.as_ref()?.nodes.get(number)?.endpoint;
+                Some((*number, (endpoint, self.ways.get(number).and_then(|(_, way)| *way))))
+            });
+        self.ways = ways.collect();
+    }
+
+    /// Measures again when packets to a node take another way. Cancel-safe.
+    async fn notice_other_ways(&mut self) {
+        if self.ways.is_empty() {
+            return;
+        }
+        let Ok(Some(status)) = timeout(READ, engine_status(&self.run_dir)).await else { return };
+        let (now, mut has_changed) = (Instant::now(), false);
+        for (number, (endpoint, known)) in &mut self.ways {
+            let Some(path) = status.path(*number) else { continue };
+            if known.replace(path.way) != Some(path.way) {
+                self.paths.outdate(*endpoint, now.into_std());
+                has_changed = true;
+            }
+        }
+        if has_changed {
+            self.next_send = self.next_send.min(now + SETTLE);
+        }
     }
 
     fn settle(&mut self, now: Instant) {

@@ -72,6 +72,7 @@ impl<K: HostKernel> Loop<K> {
             desired.path_mtus = self.kernel.path_mtus();
             desired.unreachable = unreachable;
             desired.tunnel = indexed.tunnel(&seen.end);
+            desired.paths = indexed.paths(&seen.end);
             if let Some((_, defaults)) = &seen.own {
                 desired.host = HostPolicy {
                     ip_forward: defaults.ip_forward,

@@ -3,7 +3,8 @@
 //! It outlives the daemon, which finds it through its socket. The reconciler manages it: it starts
 //! the process before configuring it, and stops it when nothing needs it. A process of another
 //! version keeps running as long as the protocols are compatible, so that an update of the daemon
-//! interrupts no connection. It is replaced when it next exits.
+//! interrupts no connection. It is replaced when it next exits, or when closed nodes need paths
+//! that its release lacks.
 
 use std::{
     ffi::OsString,
@@ -22,8 +23,11 @@ use tokio::{
     process::{Child, Command},
     time::{Instant, sleep, timeout},
 };
+use weft_model::{assignments::RELAYS, schema::level_of};
 use weft_overlay::wireguard::{Client, ClientError, SOCKET};
 use weft_worker_runtime::CgroupParents;
+
+use super::streams::engine_status;
 
 /// How long the process may take to open its socket.
 const START_WITHIN: Duration = Duration::from_secs(5);
@@ -80,6 +84,8 @@ pub struct Process {
     wait: Duration,
     /// Whether there may be a process or cgroup to remove.
     used: bool,
+    /// Whether it is known that the process, or any that follows, supports paths.
+    has_paths: bool,
 }
 
 impl Process {
@@ -93,6 +99,7 @@ impl Process {
             started: None,
             wait: Duration::ZERO,
             used: true,
+            has_paths: false,
         }
     }
 
@@ -115,6 +122,22 @@ impl Process {
         }
         tracing::warn!("the userspace WireGuard process has exited");
         self.forget();
+    }
+
+    /// Stops a process of a release without paths. Its successor repeats the handshakes at once.
+    pub async fn end_if_without_paths(&mut self) {
+        if self.has_paths {
+            return;
+        }
+        let Some(connection) = self.connect().await else { return };
+        let status = timeout(ANSWER_WITHIN, engine_status(&self.run_dir)).await;
+        let Ok(Some(status)) = status else { return };
+        if level_of(&status.version) < RELAYS {
+            tracing::info!(version = status.version, "replacing the userspace WireGuard process");
+            end(&connection).await;
+            self.forget();
+        }
+        self.has_paths = true;
     }
 
     /// Kills the process if it hangs: it would block all callers, and may forward nothing.

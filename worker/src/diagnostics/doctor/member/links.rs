@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use weft_proto::v1::TunnelPeer;
+use weft_proto::v1::{LinkPath, TunnelPeer};
 
 use crate::diagnostics::doctor::facts::{LargeProbe, Member, Path};
 use crate::diagnostics::doctor::{Finding, Severity, span};
@@ -93,10 +93,9 @@ pub(super) fn links(member: &Member) -> Vec<Finding> {
         }
         Some(Ok(links)) => links,
     };
-    if links.peers.is_empty() && links.drops.is_empty() {
-        return Vec::new();
-    }
-    let mut findings: Vec<_> = links.peers.iter().filter_map(|peer| link(peer, member)).collect();
+    let mut findings = super::relays::relays(links);
+    let open = links.peers.iter().filter(|peer| !peer.probed);
+    findings.extend(open.filter_map(|peer| link(peer, member)));
     findings.extend(links.peers.iter().filter_map(dropped));
     let unknown = harmful(&links.drops);
     if !unknown.is_empty() {
@@ -108,8 +107,9 @@ pub(super) fn links(member: &Member) -> Vec<Finding> {
         findings.push(Finding::warning("links", text, why, fix));
     }
     // An idle link has shown nothing.
-    let proved = links.peers.iter().filter(|it| age(it).is_some_and(|age| age < HANDSHAKE)).count();
-    if findings.is_empty() && proved > 0 {
+    let proved = links.peers.iter().filter(|it| it.path() != LinkPath::None);
+    let proved = proved.filter(|it| age(it).is_some_and(|age| age < HANDSHAKE)).count();
+    if findings.iter().all(|finding| finding.severity == Severity::Ok) && proved > 0 {
         let text = format!("{proved} encrypted links work, by their recent handshakes");
         findings.push(Finding::ok("links", text));
     }

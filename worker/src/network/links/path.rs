@@ -1,0 +1,77 @@
+//! Describes the path of a link, from the last answers on it.
+
+use std::time::Duration;
+
+use weft_model::assignments::{ReachItem, RelayingItem};
+use weft_overlay::wireguard::{
+    PeerStatus,
+    paths::{End, Obstacle, PathStatus, Way, is_private},
+};
+use weft_proto::{
+    convert::value::duration,
+    v1::{LinkPath, TunnelPeer},
+};
+
+/// Age of a handshake at which WireGuard drops its session.
+const SESSION: Duration = Duration::from_secs(180);
+
+/// Describes a link between two nodes that send to each other's addresses.
+pub(super) fn of_open_nodes(peer: &mut TunnelPeer, seen: &PeerStatus) {
+    if seen.handshake_age.is_some_and(|age| age < SESSION) {
+        peer.set_path(LinkPath::Direct);
+    } else {
+        peer.set_path(LinkPath::None);
+        peer.why = "no recent handshake".to_owned();
+    }
+}
+
+/// Describes a link or a registration whose path is found by probes.
+pub(super) fn probed(
+    peer: &mut TunnelPeer,
+    (relaying, other): (&RelayingItem, &ReachItem),
+    path: Option<PathStatus>,
+) {
+    (peer.probed, peer.node_away) = (true, other.is_away);
+    peer.endpoint.clear();
+    let Some(PathStatus { way, round_trip, obstacle }) = path else {
+        peer.set_path(LinkPath::None);
+        peer.why = why_none(relaying, other);
+        return;
+    };
+    peer.round_trip = Some(duration(round_trip));
+    match way {
+        Way::Udp(address) => {
+            let is_own = other.addresses.iter().any(|it| it.data_path == address.ip());
+            let is_near = is_own && is_private(address.ip());
+            let is_punched = relaying.own.is_closed && other.is_closed && !is_near;
+            peer.set_path(if is_punched { LinkPath::Punched } else { LinkPath::Direct });
+            peer.endpoint = address.to_string();
+            return;
+        }
+        Way::Tls => {
+            peer.set_path(LinkPath::Direct);
+            peer.tls = true;
+        }
+        Way::Relay { node, tls } => {
+            let relay = relaying.nodes.values().find(|it| it.number == node);
+            peer.set_path(LinkPath::Relayed);
+            (peer.relay, peer.tls) = (relay.map(|it| it.hostname.clone()).unwrap_or_default(), tls);
+        }
+    }
+    let name = |end| if end == End::Here { &relaying.own.hostname } else { &other.hostname };
+    peer.why = match obstacle {
+        Some(Obstacle::NoUdp(end)) => format!("{} reaches no relay over UDP", name(end)),
+        Some(Obstacle::PortsVary(end)) => format!("the NAT of {} varies its ports", name(end)),
+        None => "no answer to direct probes".to_owned(),
+    };
+}
+
+fn why_none(relaying: &RelayingItem, other: &ReachItem) -> String {
+    if other.is_away {
+        format!("no answer; the managers have lost {} too", other.hostname)
+    } else if relaying.own.is_relay || relaying.nodes.values().any(|node| node.is_relay) {
+        "no answer".to_owned()
+    } else {
+        "no answer, and no node is a relay".to_owned()
+    }
+}
