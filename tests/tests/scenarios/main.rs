@@ -56,6 +56,7 @@ mod public_addresses;
 mod publish;
 mod python;
 mod recovery;
+mod relays;
 mod removal;
 mod replacing;
 mod restart;

@@ -13,7 +13,7 @@ use crate::publish::drain::Load;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
-fn program(version: &str) -> PathBuf {
+pub fn program(version: &str) -> PathBuf {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/release.sh");
     let made = Output::of(Command::new(script).arg(version), &["release.sh", version]);
     made.ok().lines().last().expect("the script prints a path").into()
