@@ -10,9 +10,10 @@ use std::{
 use boringtun::{noise::rate_limiter::RateLimiter, x25519::PublicKey};
 
 use crate::{
-    Config, Status,
+    Cipher, Config, Key, Status, TrafficKey,
     lane::{Lane, Order, Setup},
     message,
+    router::stream::{Decoder, Direction, packets},
     sys::Udp,
     sys::lock,
     tables::Tables,
@@ -84,4 +85,25 @@ pub fn response(mut bytes: &[u8]) -> io::Result<Vec<u8>> {
     let mut out = Vec::new();
     message::write(&mut out, &read)?;
     Ok(out)
+}
+
+/// Feeds a relay with datagrams and messages.
+pub fn relay(input: &[u8]) {
+    crate::paths::fuzzing::run(input);
+}
+
+/// Reads `input` as the content of a TLS stream, and then as its records.
+///
+/// # Panics
+/// If the packets of the content do not arrive.
+pub fn stream(input: &[u8]) -> io::Result<()> {
+    let key = TrafficKey { cipher: Cipher::Aes128Gcm, key: Key([1; 32]), iv: [2; 12], sequence: 0 };
+    let (mut sending, mut decoder) = (Direction::new(&key)?, Decoder::new(&key)?);
+    let (size, mut records) = (usize::from(input.first().copied().unwrap_or(0)) + 1, Vec::new());
+    input.chunks(size).try_for_each(|content| sending.seal(content, &mut records))?;
+    let frames = records.chunks(size + 7).map(|part| decoder.take(part));
+    let frames = frames.collect::<io::Result<Vec<_>>>()?.concat();
+    assert!(packets(&frames).eq(packets(input)), "other packets have arrived");
+    assert!(decoder.take(input).unwrap_or_default().is_empty(), "a forged record was accepted");
+    Ok(())
 }

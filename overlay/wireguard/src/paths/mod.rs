@@ -12,12 +12,13 @@
 
 mod allowance;
 pub mod config;
+pub(crate) mod fuzzing;
 pub(crate) mod header;
 mod mesh;
-pub(crate) mod message;
+mod message;
 mod peer;
 mod probe;
-pub(crate) mod secret;
+mod secret;
 pub mod status;
 #[cfg(test)]
 mod tests;

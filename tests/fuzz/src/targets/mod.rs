@@ -27,6 +27,8 @@ pub const ALL: &[(&str, Target)] = &[
     ("wire_merge", wire::merge),
     ("wire_receive", wire::receive),
     ("wire_messages", wire::messages),
+    ("wire_relay", weft_wireguard::fuzzing::relay),
+    ("wire_stream", wire::stream),
     ("image_layer", image::layer),
     ("image_archive", image::archive),
     ("image_recipe", image::recipe),

@@ -307,6 +307,11 @@ fn config(ours: Key, peer: &StaticSecret) -> Config {
     Config { identities, nodes, networks, paths: None }
 }
 
+/// Content and records of a TLS stream to a relay.
+pub fn stream(input: &[u8]) {
+    fuzzing::stream(input).expect("own records can be opened");
+}
+
 /// Packets from the network in several steps: unknown senders, corrupted messages of the peer, and
 /// authenticated packets of a compromised peer.
 pub fn receive(input: &[u8]) {

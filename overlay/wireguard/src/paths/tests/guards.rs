@@ -107,3 +107,15 @@ fn few_candidates_are_probed_and_none_of_this_host_or_its_link() {
         assert_eq!(answers(&mut net, 2, stranger(), &message).len(), probes);
     }
 }
+
+proptest::proptest! {
+    #[test]
+    fn arbitrary_input_does_no_harm(
+        steps in proptest::collection::vec(proptest::collection::vec(0_u8..=255, 1..70), 0..100),
+    ) {
+        let framed = |step: &Vec<u8>| [&[step[0], step.len() as u8 - 1], &step[1..]].concat();
+        let input = Vec::from_iter(steps.iter().flat_map(framed));
+        crate::fuzzing::relay(&input);
+        crate::fuzzing::stream(&input).unwrap();
+    }
+}
