@@ -125,7 +125,10 @@ fn manages_a_cluster(system: &str) {
     fs::copy("/bin/busybox", image.path().join("busybox")).expect("busybox-static");
     let (image, command) = (image.path().display(), "/busybox httpd -f -h /etc");
     let web = format!("image: 'rootfs:{image}', command: {command}, stop_grace_period: 1s");
-    lab.write("shop.yml", &format!("services: {{web: {{{web}, deploy: {{mode: global}}}}}}"));
+    let services = format!("services: {{web: {{{web}, deploy: {{mode: global}}}}}}");
+    // A node behind NAT only gets tasks on encrypted networks.
+    let networks = "networks: {default: {driver_opts: {encrypted: ''}}}";
+    lab.write("shop.yml", &format!("{services}\n{networks}"));
     let lab = lab.up(&format!(
         "sites: {{cloud: {{}}, home: {{nat: home}}}}\n\
          nodes:\n  vm1: {{site: cloud, vm: {system}}}\n  n2: {{site: cloud}}\n  n3: {{site: home}}\n\

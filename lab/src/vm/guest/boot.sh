@@ -9,6 +9,9 @@ name='' address='' gateway='' systemd='' daemon=''
 configure_systemd() {
   printf '%s\n' '[Match]' Name=eth0 '[Network]' "Address=$address" "Gateway=$gateway" IPv6AcceptRA=no \
     >/etc/systemd/network/eth0.network
+  # The lab may copy files to /tmp, which systemd would cover or empty. An empty file masks a unit or a rule.
+  mkdir -p /etc/tmpfiles.d
+  touch /etc/systemd/system/tmp.mount /etc/tmpfiles.d/tmp.conf
   cp /.lab/*.service /etc/systemd/system/
   for unit in /.lab/*.service; do ln -sf "../${unit##*/}" /etc/systemd/system/multi-user.target.wants/; done
 }
