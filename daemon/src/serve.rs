@@ -20,11 +20,11 @@ use tokio::{
     net::{TcpListener, UnixListener},
     sync::{Mutex, mpsc, oneshot, watch},
 };
-use tokio_stream::wrappers::ReceiverStream;
+use tokio_stream::wrappers::{ReceiverStream, UnboundedReceiverStream};
 use tonic::service::Routes;
 use weft_identity::{
     AcceptLimits, Connection, Listener, LiveIdentity, Pipe, Purpose, bind_unix, incoming,
-    serve::{server, unix_server},
+    serve::{patient_server, server, unix_server},
     unix_incoming,
 };
 use weft_manager::{
@@ -98,7 +98,8 @@ pub fn tcp(
     let (stop, mut stopped) = oneshot::channel::<()>();
     let (gate, routes) = services(node);
     let gate = gate.obeying(watch_managers(node.worker().assigned()));
-    let identity = identity.clone();
+    let patient = patient_server().layer(gate.clone()).add_routes(routes.clone());
+    let (identity, manager) = (identity.clone(), Arc::clone(node.slot()));
     let registry = Arc::new(OnceLock::new());
     let connections = Arc::clone(&registry);
     let (callbacks, called_back) = mpsc::channel(1);
@@ -121,10 +122,21 @@ pub fn tcp(
         let incoming = incoming
             .filter_map(move |it| ready(it.map(|it| route(&slot, &streams, it)).transpose()));
         let server = server().layer(gate).add_routes(routes);
-        let serving = server.serve_with_incoming_shutdown(incoming, async {
-            let _ = stopped.await;
+        // A manager must notice soon that a session is lost. The budget limits the queue.
+        let (to_worker, of_worker) = mpsc::unbounded_channel();
+        let of_manager = incoming.filter_map(move |it| {
+            ready(if manager.load().is_some() {
+                Some(it)
+            } else {
+                to_worker.send(it).ok().and(None)
+            })
         });
-        if let Err(error) = serving.await {
+        let stopped = stopped.map(drop).shared();
+        let served = tokio::try_join!(
+            server.serve_with_incoming_shutdown(of_manager, stopped.clone()),
+            patient.serve_with_incoming_shutdown(UnboundedReceiverStream::new(of_worker), stopped),
+        );
+        if let Err(error) = served {
             tracing::error!(%error, "cluster listener failed");
         }
     });

@@ -22,6 +22,9 @@ pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_ADDRESSES: usize = 4;
 /// Largest TCP segment of a control connection. It fits a path of 1280 bytes over IPv6.
 const MAX_SEGMENT: u32 = 1200;
+/// Maximum number of unsent bytes in the kernel. Keep-alive pings wait behind them, and would time
+/// out while a large log fills a slow line.
+const MAX_UNSENT: u32 = 32 << 10;
 
 #[derive(Debug, Error)]
 pub enum ConnectError {
@@ -116,9 +119,12 @@ pub async fn connect_tcp(address: SocketAddr) -> io::Result<TcpStream> {
 }
 
 /// Limits the segments in both directions, so that connections also work on a narrow path that
-/// sends no ICMP. Must be called before the socket connects or listens.
+/// sends no ICMP. Also limits the unsent bytes. Must be called before the socket connects or
+/// listens.
 pub fn limit_segments(socket: &TcpSocket) -> io::Result<()> {
-    socket2::SockRef::from(socket).set_tcp_mss(MAX_SEGMENT)
+    let socket = socket2::SockRef::from(socket);
+    socket.set_tcp_notsent_lowat(MAX_UNSENT)?;
+    socket.set_tcp_mss(MAX_SEGMENT)
 }
 
 /// Returns readable messages for Weft's own reasons to reject a certificate, which rustls would

@@ -31,6 +31,12 @@ pub fn server() -> Server {
         .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
 }
 
+/// Like [`server`], for a worker. Its pings may wait behind a whole window of data at a manager that
+/// connects it to a node on a slow line.
+pub fn patient_server() -> Server {
+    server().http2_keepalive_timeout(Some(Duration::from_secs(60)))
+}
+
 /// Returns a server for unix sockets, without keep-alive: the kernel reports when the other end is
 /// gone, and a stopped process (Ctrl-Z) may continue later.
 pub fn unix_server() -> Server {

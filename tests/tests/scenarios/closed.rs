@@ -160,6 +160,11 @@ fn office_joins_through_port_443_and_a_firewall_is_tested_port_by_port() {
     lab.host(2).start();
     [2, 3].into_iter().for_each(|n| calls(lab.host(1), lab.host(n)));
 
+    lab.host(2).sh("tc qdisc add dev eth0 root tbf rate 1mbit burst 32k latency 400ms").ok();
+    let task = lab.host(2).container("web");
+    let large = lab.host(1).weft(&["exec", task.id(), "sh", "-c", "yes | head -c 1500000"]);
+    assert_eq!((large.code, large.stdout.len()), (0, 1_500_000), "a slow line: {}", large.stderr);
+
     is_closed(&lab, "n3", "calls/plain");
     lab.host(3).sh("nft insert rule inet site input udp dport 4789 accept").ok();
     is_closed(&lab, "n3", "calls/");
