@@ -63,6 +63,10 @@ def test_commands_pass_input_output_and_exit_codes(lab: weft.Lab) -> None:
     assert failed.value.result.returncode == 3
     assert lab.exec("n2", "sh", "-c", 'hostname; cat; echo "$0"', "a b", input="in\n").stdout == "n2\nin\na b\n"
     assert lab.exec("n2", "false", check=False).returncode == 1
+    with pytest.raises(errors.DeadlineExceeded):
+        lab.exec("n2", "sleep", "1000000", timeout=0.2)
+    with pytest.raises(errors.DeadlineExceeded):
+        lab.client.exec("web.1", "sleep", "1000000", timeout=0.2)
 
 
 def test_other_nodes_are_reached_through_a_manager(lab: weft.Lab) -> None:
@@ -144,18 +148,25 @@ def test_watch_and_calls_outlast_their_manager(lab: weft.Lab) -> None:
 def test_lab_ends_with_a_killed_test(tmp_path: Path) -> None:
     (tmp_path / "one.yml").write_text("nodes: {solo: {role: manager}}\n")
     (tmp_path / "test_killed.py").write_text("""
-import os, pathlib, pytest
+import os, pathlib, pytest, time
 @pytest.mark.weft_lab("one.yml")
 def test_killed(weft_lab):
-    pathlib.Path("host").write_text(weft_lab.nodes()[0]["Host"])
+    socket = pathlib.Path(weft_lab.nodes()[0]["Host"].removeprefix("unix://"))
+    pathlib.Path("socket").symlink_to(socket)
+    if os.fork() == 0:
+        # This child lives as long as the lab.
+        while socket.parent.exists() and os.path.lexists("socket"):
+            time.sleep(0.1)
+        os._exit(0)
     os.kill(os.getpid(), 9)
 """)
     assert subprocess.run([sys.executable, "-m", "pytest"], cwd=tmp_path, check=False).returncode == -signal.SIGKILL
-    directory = Path((tmp_path / "host").read_text().removeprefix("unix://")).parent
-    deadline = time.monotonic() + TIMEOUT
-    while directory.exists():
-        assert time.monotonic() < deadline, "the lab is left"
+    directory, deadline = (tmp_path / "socket").readlink().parent, time.monotonic() + TIMEOUT
+    while directory.exists() and time.monotonic() < deadline:
         time.sleep(0.1)
+    is_left = directory.exists()
+    (tmp_path / "socket").unlink()
+    assert not is_left
 
 
 def test_mistake_in_the_lab_file_names_its_line(tmp_path: Path) -> None:

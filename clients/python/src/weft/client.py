@@ -158,7 +158,7 @@ class Client:
         delay: float | timedelta = 0,
         jitter: float | timedelta = 0,
         loss: float = 0,
-        rate: int = 0,
+        rate: float = 0,
         both: bool | None = None,
         ports: Sequence[int | str] = (),
         force: bool = False,
@@ -168,6 +168,9 @@ class Client:
         `source` and `target` are those of `weft fault add`: "web", "web.1" or "node=n2,n3". Times are in seconds,
         `loss` in percent and `rate` in bits per second. By default, only a partition goes `both` ways.
         """
+        for name, value in {"delay": delay, "jitter": jitter, "loss": loss, "rate": rate}.items():
+            if isinstance(value, str):
+                raise TypeError(f"{name} must be a number without a unit, not {value!r}")
         is_both = partition or reject if both is None else both
         spec = fault_pb2.FaultSpec(
             sources=[source],
@@ -179,6 +182,6 @@ class Client:
             delay=faults.duration(delay) if delay else None,
             jitter=faults.duration(jitter) if jitter else None,
             loss_percent=loss,
-            rate_bits_per_second=rate,
+            rate_bits_per_second=round(rate),
         )
         return faults.held(self.faults, spec, force)

@@ -64,6 +64,8 @@ class CallError(Error):
 
     def __init_subclass__(cls, reason: str) -> None:
         cls.reason = reason
+        if reason in grpc.StatusCode.__members__:
+            cls.code = grpc.StatusCode[reason]
         CallError.by_reason[reason] = cls
 
 

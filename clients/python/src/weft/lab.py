@@ -2,6 +2,8 @@
 
 import json
 import os
+import shlex
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -10,11 +12,23 @@ from typing import Any, final
 
 from .client import Client, connect
 from .endpoint import File
-from .errors import LabError, checked
+from .errors import DeadlineExceeded, LabError, checked
 
 READY = "weft.Lab is ready"
 #: Runs as the command of `weft lab run`. Its input ends with this process, even a killed one, and the lab with it.
 KEEPER = f"import sys; print({READY!r}, flush=True); sys.stdin.read()"
+
+#: Descriptors of the keepers' inputs. A forked child that kept them open would keep the labs up.
+_inputs: set[int] = set()
+
+
+def _release_inputs() -> None:
+    with open(os.devnull, "wb") as null:
+        while _inputs:
+            os.dup2(null.fileno(), _inputs.pop(), inheritable=False)
+
+
+os.register_at_fork(after_in_child=_release_inputs)
 
 
 @final
@@ -30,26 +44,29 @@ class Lab:
     def __init__(self, file: File = "lab.yml", *, name: str | None = None, program: File | None = None) -> None:
         self.file = os.path.abspath(file)
         self.name = name or f"py-{uuid.uuid4().hex[:8]}"
-        self._program = os.fspath(program or os.environ.get("WEFT_PROGRAM") or "weft")
+        program = os.fspath(program or os.environ.get("WEFT_PROGRAM") or "weft")
+        if not (found := shutil.which(program)):
+            raise LabError(f"cannot find the program {program}", "install Weft, or set WEFT_PROGRAM")
+        # A test may change its directory and variables while the lab is up.
+        parent = os.environ.get("WEFT_LAB_DIR")
+        self._program, self._parent = os.path.abspath(found), parent and os.path.abspath(parent)
 
     def __enter__(self) -> "Lab":
         command = self._command("run", "-f", self.file, "--", sys.executable, "-I", "-c", KEEPER)
         self._log = tempfile.TemporaryFile("w+", errors="replace")
-        try:
+        read, self._input = os.pipe()
+        _inputs.add(self._input)
+        with open(read, "rb") as keeper_input:
             # In a session of its own, the lab outlives Ctrl-C until the blocks inside this one have ended.
             self._run = subprocess.Popen(
                 command,
-                stdin=subprocess.PIPE,
+                stdin=keeper_input,
                 stdout=subprocess.PIPE,
                 stderr=self._log,
+                env=self._variables(),
                 text=True,
                 start_new_session=True,
             )
-        except OSError as error:
-            self._log.close()
-            raise LabError(
-                f"cannot run {self._program}: {error.strerror}", "install Weft, or set WEFT_PROGRAM"
-            ) from error
         try:
             if f"{READY}\n" not in (self._run.stdout or ()):
                 raise LabError("weft lab run has ended early")
@@ -74,10 +91,14 @@ class Lab:
             raise LabError(f"lab {self.name} has no node {node}", f"its nodes are {', '.join(hosts)}")
         return connect(hosts[node])
 
-    def exec(self, node: str, *args: str, input: str = "", check: bool = True) -> subprocess.CompletedProcess[str]:
+    def exec(
+        self, node: str, *args: str, input: str = "", check: bool = True, timeout: float | None = None
+    ) -> subprocess.CompletedProcess[str]:
         """Runs a command on a node. With `check`, an exit code other than 0 raises `CommandFailed`."""
-        command = self._command("exec", node, "--", *args)
-        done = subprocess.run(command, input=input, capture_output=True, text=True, errors="replace", check=False)
+        try:
+            done = self._output(self._command("exec", node, "--", *args), input, timeout)
+        except subprocess.TimeoutExpired:
+            raise DeadlineExceeded(f"{node}: {shlex.join(args)} has not ended within {timeout} s") from None
         return checked(done) if check else done
 
     def cut(self, *names: str) -> None:
@@ -96,17 +117,33 @@ class Lab:
         """Boots a stopped node."""
         self._call("start", "--", node)
 
+    def _variables(self) -> dict[str, str]:
+        others = {name: value for name, value in os.environ.items() if name != "WEFT_LAB_DIR"}
+        return {**others, "WEFT_LAB_DIR": self._parent} if self._parent else others
+
     def _command(self, verb: str, *args: str) -> list[str]:
         return [self._program, "lab", verb, f"--name={self.name}", *args]
 
+    def _output(self, command: list[str], input: str, timeout: float | None) -> subprocess.CompletedProcess[str]:
+        return subprocess.run(
+            command,
+            input=input,
+            capture_output=True,
+            errors="replace",
+            env=self._variables(),
+            timeout=timeout,
+            check=False,
+        )
+
     def _call(self, verb: str, *args: str) -> str:
-        command = self._command(verb, *args)
-        done = subprocess.run(command, input="", capture_output=True, text=True, errors="replace", check=False)
+        done = self._output(self._command(verb, *args), "", None)
         if done.returncode != 0:
             raise LabError(done.stderr.strip())
         return done.stdout
 
     def _end(self) -> None:
+        _inputs.discard(self._input)
+        os.close(self._input)
         with self._log:
             self._run.communicate()
             self._log.seek(0)
