@@ -29,7 +29,8 @@ pub(crate) const FILE: Shape = Object(&[
 const INCLUDE: Shape = Object(&[("path env_file", List(&File)), ("project_directory", File)]);
 
 const SERVICE: Shape = Object(&[
-    ("image hostname user working_dir stop_signal stop_grace_period restart", Text),
+    ("image", Short(short::image, &Text)),
+    ("hostname user working_dir stop_signal stop_grace_period restart", Text),
     ("network_mode pid ipc shm_size cpus cpuset mem_limit mem_reservation memswap_limit", Text),
     ("scale pids_limit cpu_shares cpu_quota cpu_period oom_score_adj", Integer),
     ("init read_only privileged tty stdin_open", Boolean),

@@ -130,6 +130,18 @@ pub(crate) fn port_number(node: &mut Node, _: &mut Checker<'_>) -> Result<()> {
     Ok(())
 }
 
+/// Makes the relative directory of an image absolute.
+pub(crate) fn image(node: &mut Node, checker: &mut Checker<'_>) -> Result<()> {
+    if let Some((kind @ ("rootfs" | "oci"), path)) = node.text().split_once(':')
+        && path.starts_with('.')
+    {
+        let mut path = node.with_text(path);
+        checker.check(&mut path, &Shape::File)?;
+        node.value = Value::Text(format!("{kind}:{}", path.text()));
+    }
+    Ok(())
+}
+
 /// Expands `[SOURCE:]TARGET[:OPTIONS]`, and makes the source of a bind mount absolute.
 pub(crate) fn mount(node: &mut Node, checker: &mut Checker<'_>) -> Result<()> {
     if node.is_scalar() {
