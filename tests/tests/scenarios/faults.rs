@@ -228,6 +228,10 @@ fn partition_of_nodes_is_renewed_and_removed_from_the_side_that_is_cut_off() {
     n1.eventually("the cluster has a leader again", 60, |_| lab.leader(1));
     lab.nodes_ready(3);
 
+    let remove = n1.weft_argv(&["fault", "rm", "--all"]).join(" ");
+    let run = format!("fault run --from node=n1 --to node=n2 --delay 1ms -- {remove}");
+    n1.cli(&run).refused(125, &["did not last"]);
+
     let id = add(n1, "--from node=n1 --to node=n2 --loss 100%");
     n2.cli("fault rm --local").is(&id).expect("the ID");
     let listed = n1.eventually("the manager knows of it", 30, |host| {

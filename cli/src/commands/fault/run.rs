@@ -59,7 +59,10 @@ pub(super) async fn run(client: &Client, args: FaultRunArgs, context: &mut Conte
     let ended = ended.await;
     let request =
         v1::RemoveFaultRequest { fault: id.clone(), all: false, request_id: request_id() };
-    match retry!(client, faults.remove(request)).await {
+    let is_due = until.is_some_and(|until| until <= Instant::now() + RENEWAL);
+    let removed = retry!(client, faults.remove(request)).await;
+    let was_cut_short = !is_due && removed.as_ref().is_err_and(|it| it.code() == Code::NotFound);
+    match removed {
         Ok(answer) => print_notices(&answer.warnings, context)?,
         Err(status) if status.code() == Code::NotFound => {}
         Err(status) => warn(&format!("{id} ends within {LEASE:?}: {}", status.message()), context)?,
@@ -72,7 +75,15 @@ pub(super) async fn run(client: &Client, args: FaultRunArgs, context: &mut Conte
             code
         }
     };
-    if code == 0 { Ok(()) } else { Err(CliError::Exit(code)) }
+    match code {
+        0 if was_cut_short => {
+            let why = format!("the command has succeeded, but {id} did not last until its end");
+            CliError::refused("fault run", why).report(context.err);
+            Err(CliError::Exit(EXIT_DAEMON))
+        }
+        0 => Ok(()),
+        code => Err(CliError::Exit(code)),
+    }
 }
 
 /// Renews a fault until it has its last end. Warns if it ends earlier.
