@@ -1,6 +1,11 @@
 //! Makes a cluster of a lab's nodes, with the commands that a user would type.
 
-use std::{io, path::Path, process::Stdio, time::Duration};
+use std::{
+    io::{self, BufRead as _, BufReader, Write as _},
+    path::Path,
+    process::Stdio,
+    time::Duration,
+};
 
 use crate::{
     error::{About as _, Error, Result},
@@ -12,6 +17,8 @@ use crate::{
 };
 
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
+/// Lines of output that are shown for each task of a service that does not start.
+const LOG_LINES: &str = "10";
 
 /// Creates the cluster, if the lab has a manager. Returns the warnings.
 pub(crate) fn form(lab: &Lab) -> Result<Vec<String>> {
@@ -91,11 +98,32 @@ pub(crate) fn deploy(lab: &Lab, stack: &Stack) -> Result {
     command.current_dir(stack.file.parent().unwrap_or(&stack.file));
     let file = Path::new(".").join(stack.file.file_name().unwrap_or_default());
     command.args(["stack", "deploy", "--quiet", "--compose-file"]).arg(file);
-    // The reasons why tasks do not start take many lines, which the user should see.
-    command.arg(&stack.name).stdin(Stdio::null()).stdout(Stdio::null()).stderr(io::stderr());
-    match command.status().about(&what)?.success() {
-        true => Ok(()),
-        false => Err(Error::new(what, "it did not start")
-            .hint("to look at its tasks, start the lab without it and deploy it by hand")),
+    command.arg(&stack.name).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
+    let mut deployment = command.spawn().about(&what)?;
+    let said = deployment.stderr.take().into_iter().flat_map(|it| BufReader::new(it).lines());
+    // The reasons why tasks do not start take many lines, which the user should see. The commands
+    // that hints suggest would find no lab.
+    for line in said.map_while(io::Result::ok).filter(|line| !line.starts_with("hint: weft ")) {
+        let _ = writeln!(io::stderr(), "{line}");
     }
+    if deployment.wait().about(&what)?.success() {
+        return Ok(());
+    }
+    print_output_of_failed_services(&lab.entry()?, &stack.name)?;
+    Err(Error::new(what, "it did not start, so the lab is removed")
+        .hint("to look at its tasks, start the lab without it and deploy it by hand"))
+}
+
+fn print_output_of_failed_services(manager: &Node<'_>, stack: &str) -> Result {
+    let list = manager.weft(&["stack", "services", "--format", "{{.Name}} {{.Replicas}}", stack]);
+    for (name, replicas) in
+        list.iter().flat_map(|it| it.lines().filter_map(|it| it.split_once(' ')))
+    {
+        if replicas.split_once('/').is_none_or(|(running, wanted)| running != wanted) {
+            let mut logs = manager.client();
+            logs.args(["service", "logs", "--tail", LOG_LINES, name]).stdin(Stdio::null());
+            logs.stdout(io::stderr()).stderr(io::stderr()).status().about(name)?;
+        }
+    }
+    Ok(())
 }

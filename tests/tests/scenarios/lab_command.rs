@@ -237,6 +237,17 @@ fn killed_and_failed_commands_leave_nothing() {
     user.write("lab.yml", &format!("name: {}\n{broken}", user.name));
     user.weft("lab up").refused(1, &["node n2", "did not start"]);
     assert_eq!(user.nothing_is_left(), Ok(()));
+
+    fs::create_dir(user.home.path().join("root")).expect("the home can be written");
+    fs::copy("/bin/busybox", user.home.path().join("root/sh")).expect("the home can be written");
+    user.write("root/start", "echo no licence; exit 1");
+    user.write("app.yml", "services: {app: {image: 'rootfs:./root', command: /sh /start}}");
+    let failing = "nodes: {n1: {}}\nstacks: {app: app.yml}";
+    user.write("lab.yml", &format!("name: {}\n{failing}", user.name));
+    let up = user.weft("lab up");
+    up.refused(1, &["stack app", "| no licence"]);
+    assert!(!up.stderr.contains("hint: weft"), "{up}");
+    assert_eq!(user.nothing_is_left(), Ok(()));
 }
 
 #[test]
