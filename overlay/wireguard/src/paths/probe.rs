@@ -109,8 +109,8 @@ impl Mesh {
         // Attempts of both ends would not leave the routers time to forget.
         let is_ours = |attempt: &u32| *attempt <= 2 || self.config.number < node;
         if let (Some(route), Some(attempt)) = (current, attempt.filter(is_ours)) {
-            // Later attempts also open a second and a third NAT in a row.
-            let hops = 2 + (attempt.saturating_sub(2) % 3) as u8;
+            // From the fifth on, some attempts also open a second and a third NAT in a row.
+            let hops = 2 + (attempt.saturating_sub(3) % 3) as u8;
             self.punch(node, route, Step::Open { hops }, now, out);
         }
     }
