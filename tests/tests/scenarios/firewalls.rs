@@ -241,6 +241,11 @@ fn cluster_works_behind_ufw_after_the_printed_commands() {
     works();
     lab.hosts().for_each(|host| drop(host.firewall("ufw reload").ok()));
     works();
+    // A node that has described itself during the reload has seen only a part of the rules.
+    eventually("both nodes name their firewall", TIMEOUT, || {
+        let said = first.cli("service update -d --label-add reloaded=yes web");
+        if said.stderr.contains("open on n1, n2") { Ok(()) } else { Err(said.to_string()) }
+    });
 
     let image = lab.image();
     let stack = lab.dir().join("stack.yml");
