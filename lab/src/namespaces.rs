@@ -158,6 +158,8 @@ pub(crate) fn enter(arguments: &str, program: &OsStr, rest: &[OsString]) -> Resu
         // The namespace may hide the directory. The program then starts in `/`.
         let _ = std::env::set_current_dir(entry.dir);
     }
+    // The starter may have blocked the signals that it passes on.
+    nix::sys::signal::SigSet::empty().thread_set_mask().map_err(|it| Error::new(ENTER, it))?;
     Ok(Command::new(program).args(rest).exec())
 }
 

@@ -36,9 +36,9 @@ pub(super) fn run(Started { lab, guardian, .. }: Started, argv: &[OsString]) -> 
 
 /// Runs a command, and passes signals on to it.
 fn wait(command: &mut Command) -> io::Result<ExitStatus> {
-    let mut child = command.spawn()?;
     let signals = SigSet::from_iter(PASSED.into_iter().chain([Signal::SIGCHLD]));
     signals.thread_block()?;
+    let mut child = command.spawn()?;
     let arriving = SignalFd::new(&signals)?;
     loop {
         if let Some(status) = child.try_wait()? {
