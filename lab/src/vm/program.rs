@@ -15,13 +15,13 @@ pub(super) fn check(node: &str, vm: &Vm, program: &Path) -> Result {
     let (what, system, arch) = (format!("node {node}"), vm.image.system, vm.image.arch);
     if arch_of(&head) != Some(arch) {
         let error = Error::new(what, format!("{path} is no program for {}", arch.name()));
-        return Err(error.hint(format!("set `program` to a weft for {}", arch.name())));
+        return Err(error.hint(format!("set `program` to a build for {}", arch.name())));
     }
     let has = system.release.glibc();
     match glibc_of(&head) {
         Some(needs) if needs > has && (vm.has_daemon || arch != Arch::HOST) => {
             let why = format!("{path} needs glibc 2.{needs}, and {system} has 2.{has}");
-            let hint = "use a later system, or set `program` to a weft for this one";
+            let hint = "use a later system, or set `program` to a build for this one";
             Err(Error::new(what, why).hint(hint))
         }
         _ => Ok(()),

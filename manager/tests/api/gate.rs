@@ -73,7 +73,7 @@ fn allowed(path: &str) -> &'static str {
     let (service, method) = path[1..].split_once('/').unwrap();
     match (service, method) {
         ("weft.v1.ClusterService", "Init" | "Join" | "Leave" | "Backup" | "Restore" | "Unlock")
-        | ("weft.v1.AttachmentService", _)
+        | ("weft.v1.AttachmentService" | "weft.v1.LocalFaultService", _)
         | ("weft.v1.AgentService", "Doctor") => "L",
         ("weft.v1.AgentService", "Links") => "LM",
         ("weft.v1.RuntimeService", "Stats") | ("weft.v1.EventService", _) => "LMCV",
@@ -82,7 +82,7 @@ fn allowed(path: &str) -> &'static str {
         | ("weft.v1.NodeService", "List" | "Get" | "Links")
         | ("weft.v1.NetworkService" | "weft.v1.LocalNetworkService", "List" | "Get")
         | ("weft.v1.PolicyService", "List")
-        | ("weft.v1.PluginService", "List" | "Get")
+        | ("weft.v1.PluginService" | "weft.v1.FaultService", "List" | "Get")
         | ("weft.v1.BindingService", "List" | "Locate")
         | ("weft.v1.ServiceService", "List" | "Get" | "Logs")
         | ("weft.v1.SecretService", "List" | "Get")
@@ -101,7 +101,8 @@ fn allowed(path: &str) -> &'static str {
         ("weft.v1.RaftService" | "weft.v1.AgentService" | "weft.v1.RecoveryService", _) => "M",
         ("weft.v1.ImageDirectoryService", _) | ("weft.v1.ImagePeerService", "ReadBlob") => "MW",
         ("weft.v1.BindingService", "Release") => "MW",
-        ("weft.v1.ImagePeerService", _) => "M",
+        ("weft.v1.FaultSyncService", "Sync" | "AwaitApplied") => "MW",
+        ("weft.v1.ImagePeerService" | "weft.v1.FaultSyncService", _) => "M",
         ("weft.v1.ContainerLayerService", "DiskUsage") => "LMCV",
         ("grpc.health.v1.Health", _) => "LMWCV",
         _ => "LMC",
