@@ -12,6 +12,7 @@ read -ra figures <<<"${FIGURES:-}"
 wanted() { [ ${#figures[@]} -eq 0 ] || [[ " ${figures[*]} " == *" $1 "* ]]; }
 
 if wanted labs; then deploy/setup.sh lab; fi
+export WEFT_LAB_CACHE=${WEFT_LAB_CACHE:-$PWD/target/lab}
 needs=(iperf3:iperf3 dnsperf:dnsperf)
 if wanted encrypted || wanted engine; then needs+=(ethtool:ethtool ping:iputils-ping); fi
 if [ "${PEER:-1}" != 0 ]; then
