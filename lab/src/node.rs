@@ -63,7 +63,7 @@ pub struct Node<'a> {
     pub plan: &'a NodePlan,
     lab: &'a Lab,
     dir: PathBuf,
-    /// Its children are `host` and `daemon`: a daemon cannot give its containers the controllers
+    /// Parent of the cgroups `host` and `daemon`: a daemon cannot give its containers the controllers
     /// of version 2 while other processes share its cgroup.
     cgroups: Cgroups,
 }

@@ -13,9 +13,9 @@ const KEY_MAX: usize = 4_096;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Near {
-    /// Those on the client's node.
+    /// Tasks on the client's node.
     Node,
-    /// Those on nodes that have the same value of this label as the client's node.
+    /// Tasks on nodes that have the same value of this label as the client's node.
     Label(String),
 }
 
