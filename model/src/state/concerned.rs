@@ -36,8 +36,10 @@ impl State {
         let nodes = self.changed_nodes(next);
         let services = self.changed_services(next);
         let externals = differences(self.externals.iter(), next.externals.iter());
-        // Every node knows the members, the names in use, and the revoked clients.
+        // Every node knows the members, the names in use, and the revoked clients. The level
+        // decides which of its own facts a node is told.
         let all_nodes = cluster(self) != cluster(next)
+            || self.level != next.level
             || self.revoked_clients().ne(next.revoked_clients())
             || nodes.iter().any(moved)
             || (nodes.iter().any(reached_otherwise) && (self.uses_relays() || next.uses_relays()))
