@@ -5,6 +5,7 @@ mod machine;
 use std::{
     ffi::OsString,
     fs::{self, File},
+    hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
     io::{self, ErrorKind},
     os::unix::{fs::symlink, net::UnixStream},
     path::{Path, PathBuf},
@@ -210,9 +211,17 @@ impl Node<'_> {
     fn daemon(&self) -> Vec<OsString> {
         let mut argv = vec![self.program().into(), "daemon".into(), "--state-dir".into()];
         argv.push(self.dir.join("state").into());
-        let flags = ["--run-dir", RUN_DIR, "--node-name", &self.plan.name].map(OsString::from);
+        let run_dir = self.unique_run_dir();
+        let flags = ["--run-dir", &run_dir, "--node-name", &self.plan.name].map(OsString::from);
         argv.extend(flags.into_iter().chain(self.plan.daemon.iter().map(OsString::from)));
         argv
+    }
+
+    /// Returns a second name of [`RUN_DIR`]. Nodes see the processes and cgroups of the whole
+    /// machine, and a daemon recognises its own by the name of its run directory.
+    fn unique_run_dir(&self) -> String {
+        let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(&self.dir);
+        format!("{RUN_DIR}-{:012x}", hash >> 16)
     }
 
     fn spawn(&self, daemon: &mut Command) -> io::Result<Child> {
@@ -265,6 +274,7 @@ impl Node<'_> {
         mounts.extend(HIDDEN.map(|dir| Mount::Empty(dir.into())));
         mounts.push(bind(self.lab.dir(), self.lab.dir()));
         mounts.push(bind(&self.run_dir(), Path::new(RUN_DIR)));
+        mounts.push(bind(&self.run_dir(), Path::new(&self.unique_run_dir())));
         mounts.push(bind(&self.dir.join("bin"), Path::new(&format!("{RUN_DIR}-bin"))));
         for (file, text) in files {
             let own = self.dir.join("etc").join(file);

@@ -313,3 +313,24 @@ fn labs_leave_each_other_and_the_users_files_alone() {
     drop_root.stdin(fs::File::open(weft_binary()).expect("the program"));
     Output::of(&mut drop_root, &["setpriv"]).refused(1, &["only root", "sudo"]);
 }
+
+#[test]
+fn nodes_leave_the_processes_of_other_daemons_alone() {
+    let user = User::new("nodes: {n1: {}, n2: {}}");
+    user.weft("lab up").ok();
+    fs::create_dir(user.home.path().join("root")).expect("the home can be written");
+    fs::copy("/bin/busybox", user.home.path().join("root/sleep")).expect("busybox is installed");
+    let image = format!("rootfs:{}/root", user.home.path().display());
+    let create = format!("service create -d --name web -p 8080:80 {image} /sleep 1000000");
+    user.weft(&format!("--context {} {create}", user.name)).ok();
+    // The process that holds the published ports has the same name on all nodes.
+    let holder = |node| {
+        let look = || user.on(node, "/bin/ss -ltnp | grep :8080.*pid=").text();
+        eventually("the node holds the port", TIMEOUT, look)
+    };
+    user.weft("lab stop --power n2").ok();
+    let before = holder("n1");
+    user.weft("lab start n2").ok();
+    holder("n2");
+    assert_eq!(holder("n1"), before);
+}

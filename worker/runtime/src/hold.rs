@@ -5,7 +5,10 @@ use std::{
     collections::BTreeSet,
     ffi::{OsStr, OsString},
     fs,
-    os::{fd::OwnedFd, unix::fs::DirBuilderExt as _},
+    os::{
+        fd::OwnedFd,
+        unix::fs::{DirBuilderExt as _, MetadataExt as _},
+    },
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -166,15 +169,26 @@ impl Holders {
 
 /// Returns the shims with this ID and run directory, found by their command lines.
 fn processes(id: &ContainerId, run: &Path) -> Vec<Pid> {
-    let run = run.to_string_lossy();
-    let words = [shim::NAME, id.as_str(), &run];
+    let text = run.to_string_lossy();
+    let words = [shim::NAME, id.as_str(), &text];
     let Ok(entries) = fs::read_dir("/proc") else { return Vec::new() };
     let pids = entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok());
     pids.filter(|pid: &i32| {
         let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
         let found = line.split(|byte| *byte == 0).take(words.len());
-        found.eq(words.iter().map(|word| word.as_bytes()))
+        found.eq(words.iter().map(|word| word.as_bytes())) && sees_the_same(*pid, run)
     })
     .map(Pid::from_raw)
     .collect()
+}
+
+/// Returns whether a path leads a process to the same place as this one. The shims of another
+/// daemon may have the same path in another mount namespace.
+fn sees_the_same(pid: i32, path: &Path) -> bool {
+    let identity = |root: &str, path: &Path| {
+        let metadata = fs::metadata(Path::new(root).join(path.strip_prefix("/").ok()?)).ok()?;
+        Some((metadata.dev(), metadata.ino()))
+    };
+    let own = path.ancestors().find_map(|path| Some((path, identity("/", path)?)));
+    own.is_none_or(|(path, own)| identity(&format!("/proc/{pid}/root"), path) == Some(own))
 }
