@@ -19,9 +19,6 @@ use crate::Node;
 
 /// Shortest time between two handshakes with a node that sends packets of unknown sessions.
 const RECOVERY_INTERVAL: Duration = Duration::from_secs(1);
-/// How long an early handshake for a new key waits for an answer: the other side may only just have
-/// learned that key. The crate itself waits 5 s.
-const EARLY_HANDSHAKE_WAIT: Duration = Duration::from_millis(200);
 /// Shortest time between two handshakes that are repeated because of a cookie.
 const COOKIE_INTERVAL: Duration = Duration::from_secs(1);
 /// Length of the longest packet that may wait in a session's queue, sealed.
@@ -40,7 +37,7 @@ impl Lane {
         match self.live_link(number) {
             None => Some(slot),
             Some(other) => {
-                self.initiate_early(slot);
+                self.initiate(slot);
                 Some(other)
             }
         }
@@ -52,25 +49,11 @@ impl Lane {
         slots.into_iter().find(|slot| self.links.get(*slot).is_some_and(|link| link.live))
     }
 
-    /// Starts a handshake, unless one is in progress.
+    /// Starts a handshake, or repeats the one in progress if that is due.
     fn initiate(&mut self, slot: usize) {
         let mut buffer = [0; HANDSHAKE];
         let Some(link) = self.links.get(slot) else { return };
-        let begun = link.tunn.format_handshake_initiation(&mut buffer, false);
-        if let TunnResult::WriteToNetwork(message) = begun {
-            self.send_message(slot, message, None);
-        }
-    }
-
-    /// Starts a handshake for a key that is not needed yet, and repeats it until it is answered.
-    fn initiate_early(&mut self, slot: usize) {
-        let now = Instant::now();
-        let mut buffer = [0; HANDSHAKE];
-        let Some(link) = self.links.get(slot) else { return };
-        if link.initiated_early.is_some_and(|last| now - last < EARLY_HANDSHAKE_WAIT) {
-            return;
-        }
-        let again = link.initiated_early.replace(now).is_some();
+        let again = link.retry.is_due(Instant::now());
         let begun = link.tunn.format_handshake_initiation(&mut buffer, again);
         if let TunnResult::WriteToNetwork(message) = begun {
             self.send_message(slot, message, None);
@@ -112,7 +95,7 @@ impl Lane {
                     if let Some(slot) = slot
                         && self.links.get(slot).is_some_and(|link| !link.live)
                     {
-                        self.initiate_early(slot);
+                        self.initiate(slot);
                     }
                 }
             }
@@ -218,6 +201,9 @@ impl Lane {
             }
             if let Some(link) = self.links.get(slot) {
                 link.look();
+                if !link.live && link.queued > 0 {
+                    self.initiate(slot);
+                }
             }
             self.watch_direct(slot, now);
         }

@@ -8,7 +8,7 @@ use std::{
 
 use boringtun::noise::{Tunn, TunnResult, errors::WireGuardError};
 
-use super::detour::Detour;
+use super::{detour::Detour, retry::Retry};
 use crate::{Key, Reason, paths, sys::Udp};
 
 /// Packets that [`Tunn`] queues while there is no session; it drops further ones.
@@ -47,8 +47,7 @@ pub struct Link {
     pub last_sent: Instant,
     /// Time when a cookie was last answered immediately.
     pub cookie: Option<Instant>,
-    /// Time when a handshake was last started early.
-    pub initiated_early: Option<Instant>,
+    pub retry: Retry,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -130,6 +129,9 @@ impl Link {
     /// Updates whether there is a session to send with, according to the crate.
     pub fn look(&mut self) {
         self.live = self.tunn.time_since_last_handshake().is_some();
+        if self.live {
+            self.retry = Retry::default();
+        }
     }
 }
 

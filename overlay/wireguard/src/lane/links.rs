@@ -15,6 +15,7 @@ use boringtun::{
 use super::{
     detour::Detour,
     link::{Link, Pair},
+    retry::Retry,
 };
 use crate::{Key, sys::Udp, tables::Tables};
 
@@ -108,7 +109,7 @@ impl Links {
             queued: 0,
             last_sent: Instant::now(),
             cookie: None,
-            initiated_early: None,
+            retry: Retry::default(),
         };
         let slot = self.free_slot();
         self.slots[slot] = Some(Box::new(link));
@@ -146,6 +147,8 @@ impl Links {
                 let peer = tables.peer_of(&link.pair.peer);
                 let detour = peer.and_then(|(node, _, identity)| tables.detour(node, identity));
                 link.follow(place, detour);
+                // The other side is probably being configured, too.
+                link.retry.hurry();
                 true
             }
         });

@@ -15,6 +15,7 @@ mod links;
 pub mod order;
 mod outbox;
 mod receive;
+mod retry;
 mod send;
 #[cfg(test)]
 mod tests;

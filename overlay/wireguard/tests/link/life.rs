@@ -7,6 +7,22 @@ use weft_wireguard::{Client, ClientError, Reason};
 use crate::lab::{TAP, VNI, World, check_stream, send_stream, wait_until};
 
 #[test]
+fn first_connection_works_although_the_first_handshakes_are_lost() {
+    let mut world = World::without_engines(2, 1);
+    // An initiation has 176 bytes with its headers, so each node loses one.
+    world.switch.sh("nft add table bridge lossy
+         nft 'add chain bridge lossy f { type filter hook forward priority 0; }'
+         for n in 1 2; do
+           nft add rule bridge lossy f ip saddr 10.99.0.$n udp length 156 quota until 200 bytes counter drop
+         done");
+    world.hosts.iter_mut().for_each(|host| host.start());
+    world.configure();
+    let [a, b] = &world.hosts[..] else { unreachable!() };
+    a.connect(b, "10.0.0.2:5001");
+    assert!(world.switch.sh("nft list table bridge lossy").contains("packets 1 "));
+}
+
+#[test]
 fn flows_survive_a_killed_engine() {
     let mut world = World::new(2, 1);
     let [a, b] = &world.hosts[..] else { unreachable!() };
