@@ -11,7 +11,7 @@ const PARTS: &[(&str, &str)] = &[
         "links",
         "ip -d -o link | sed -E 's/(qlen|promiscuity|allmulti) [0-9]+//g; s/[a-z_]+_timer +[0-9.]+//g; s/(port_id|port_no|designated_port) [^ ]+//g'",
     ),
-    ("addresses", "ip -o addr | sed -E 's/(valid|preferred)_lft [^ ]+//g'"),
+    ("addresses", "ip -o addr | sed -E 's/(valid|preferred)_lft [^ ]+|tentative //g'"),
     (
         "routes",
         "ip -4 route show table all; ip -6 route show table all | grep -vE '^(multicast|anycast)'; ip rule; ip -6 rule",

@@ -251,7 +251,7 @@ fn external_namespace_is_unaffected_by_a_daemon_crash() {
     external.attach("shop", "probe", &[]).ok();
     external.pings("web");
     let inside = |what: &str| external.sh(what).ok();
-    let commands = ["ip -o addr show", "ip route", "nft list tables"];
+    let commands = ["ip -o addr show | sed 's/tentative //'", "ip route", "nft list tables"];
     let before = (host.snapshot(), commands.map(inside));
     host.kill9();
     assert_eq!(commands.map(inside), before.1, "after the crash of the daemon");

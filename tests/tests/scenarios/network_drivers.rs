@@ -137,6 +137,8 @@ fn tasks_wait_for_their_driver_and_use_its_network_across_nodes() {
     assert!(way_out.starts_with("169.254.") && guest.ping(&way_out).is_err(), "{way_out}");
     one.cli("attach --tap tap0 --network blue").refused(1, &["only tasks and containers"]);
 
+    // The link-local address is tentative for up to two seconds.
+    prints("", || a.sh("! ip -o address | grep tentative"));
     let before = a.sh("ip -o address; ip route").ok();
     one.kill9();
     one.start();
