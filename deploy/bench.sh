@@ -14,13 +14,13 @@ wanted() { [ ${#figures[@]} -eq 0 ] || [[ " ${figures[*]} " == *" $1 "* ]]; }
 if wanted labs; then deploy/setup.sh lab; fi
 export WEFT_LAB_CACHE=${WEFT_LAB_CACHE:-$PWD/target/lab}
 needs=(iperf3:iperf3 dnsperf:dnsperf)
-if wanted encrypted || wanted engine; then needs+=(ethtool:ethtool ping:iputils-ping); fi
+if wanted encrypted || wanted engine || wanted anywhere; then needs+=(ethtool:ethtool ping:iputils-ping); fi
 if [ "${PEER:-1}" != 0 ]; then
   needs+=(/usr/sbin/dockerd:docker.io /usr/bin/docker:docker.io iptables:iptables)
   if wanted writes; then needs+=(etcd:etcd-server); fi
   if wanted faults; then needs+=(wirefilter:vde-wirefilter vde_switch:vde-switch); fi
   if wanted labs; then needs+=(mn:mininet brctl:bridge-utils); fi
-  if wanted encrypted; then
+  if wanted encrypted || wanted anywhere; then
     needs+=(wg:wireguard-tools nebula:nebula nebula-cert:nebula)
   fi
 fi

@@ -6,6 +6,7 @@
 //! installs.
 #![forbid(unsafe_code)]
 
+mod anywhere;
 mod bridge;
 mod cluster;
 mod connections;
@@ -37,7 +38,7 @@ mod swarm;
 use std::process::ExitCode;
 
 /// All figures by name.
-const FIGURES: [(&str, fn(&figure::Bench)); 19] = [
+const FIGURES: [(&str, fn(&figure::Bench)); 20] = [
     ("flow", flow::run),
     ("balancing", services::balancing),
     ("propagation", services::propagation),
@@ -55,6 +56,7 @@ const FIGURES: [(&str, fn(&figure::Bench)); 19] = [
     ("crowd", crowd::run),
     ("encrypted", encrypted::run),
     ("engine", engine::run),
+    ("anywhere", anywhere::run),
     ("faults", faults::run),
     ("labs", labs::run),
 ];

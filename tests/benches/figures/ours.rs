@@ -23,17 +23,22 @@ impl Ours {
 
     /// Creates a cluster on the hosts of a lab, on which nothing runs yet.
     pub fn joined(lab: Lab, managers: usize) -> Self {
-        let count = lab.hosts().count();
         let ours = Self::daemons_in(lab);
-        let first = ours.lab.host(1).ip();
-        ours.cli(1, &["cluster", "init", "--advertise-addr", &first]).ok();
+        ours.join(managers);
+        ours
+    }
+
+    /// Forms a cluster of daemons that are in none.
+    pub fn join(&self, managers: usize) {
+        let count = self.lab.hosts().count();
+        let first = self.lab.host(1).ip();
+        self.cli(1, &["cluster", "init", "--advertise-addr", &first]).ok();
         for host in 2..=count {
             let role = if host <= managers { "manager" } else { "worker" };
-            let token = ours.cli(1, &["cluster", "join-token", "-q", role]).ok();
-            ours.cli(host, &["cluster", "join", "--token", &token, &format!("{first}:2377")]).ok();
+            let token = self.cli(1, &["cluster", "join-token", "-q", role]).ok();
+            self.cli(host, &["cluster", "join", "--token", &token, &format!("{first}:2377")]).ok();
         }
-        ours.wait_ready(count);
-        ours
+        self.wait_ready(count);
     }
 
     /// Starts a daemon on each host, without a cluster.
