@@ -7,6 +7,7 @@ use prost::Message;
 const FILES: &[&str] = &[
     "weft/v1/types.proto",
     "weft/v1/trace.proto",
+    "weft/v1/device.proto",
     "weft/v1/fault.proto",
     "weft/v1/fault_sync.proto",
     "weft/v1/api.proto",

@@ -16,7 +16,8 @@ use weft_proto::{
         attachment_service_client::AttachmentServiceClient,
         binding_service_client::BindingServiceClient, cluster_service_client::ClusterServiceClient,
         container_layer_service_client::ContainerLayerServiceClient,
-        container_service_client::ContainerServiceClient, event_service_client::EventServiceClient,
+        container_service_client::ContainerServiceClient,
+        device_service_client::DeviceServiceClient, event_service_client::EventServiceClient,
         fault_service_client::FaultServiceClient, image_service_client::ImageServiceClient,
         local_fault_service_client::LocalFaultServiceClient,
         local_network_service_client::LocalNetworkServiceClient,
@@ -143,6 +144,7 @@ stubs! {
     services -> ServiceServiceClient;
     stacks -> StackServiceClient;
     policies -> PolicyServiceClient;
+    devices -> DeviceServiceClient;
     faults -> FaultServiceClient;
     /// Faults of the connected node.
     local_faults -> LocalFaultServiceClient;

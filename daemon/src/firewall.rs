@@ -55,6 +55,9 @@ pub fn needed(node: &Node) -> ClusterPorts {
         {
             needed.ports.push(Ports::one("udp", relay_port(cluster.wireguard_port)));
         }
+        needed
+            .ports
+            .extend(assignments.devices().next().map(|it| Ports::one("udp", it.gateway.port)));
         needed.is_whole = true;
     }
     needed

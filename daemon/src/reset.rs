@@ -56,11 +56,12 @@ const IN_STATE_DIR: [&str; 22] = [
     "volumes",
     "wireguard",
 ];
-const IN_RUN_DIR: [&str; 14] = [
+const IN_RUN_DIR: [&str; 15] = [
     "attachments",
     "containers",
     "environments",
     "environments.new",
+    "gateway.sock",
     "narrow-paths.json",
     plugins::DIRECTORY,
     "routers",

@@ -38,9 +38,10 @@ use weft_proto::v1::{
     agent_service_server::AgentServiceServer, attachment_service_server::AttachmentServiceServer,
     cluster_service_server::ClusterServiceServer,
     container_layer_service_server::ContainerLayerServiceServer,
-    container_service_server::ContainerServiceServer, event_service_server::EventServiceServer,
-    image_peer_service_server::ImagePeerServiceServer, image_service_server::ImageServiceServer,
-    local_fault_service_server::LocalFaultServiceServer,
+    container_service_server::ContainerServiceServer,
+    device_gateway_service_server::DeviceGatewayServiceServer,
+    event_service_server::EventServiceServer, image_peer_service_server::ImagePeerServiceServer,
+    image_service_server::ImageServiceServer, local_fault_service_server::LocalFaultServiceServer,
     local_network_service_server::LocalNetworkServiceServer,
     plugin_service_server::PluginServiceServer,
     port_forward_service_server::PortForwardServiceServer,
@@ -48,8 +49,8 @@ use weft_proto::v1::{
     trace_service_server::TraceServiceServer, volume_service_server::VolumeServiceServer,
 };
 use weft_worker::api::{
-    AgentApi, AttachmentApi, ContainerApi, EventApi, ImageApi, ImagePeerApi, LayerApi, NetworkApi,
-    RuntimeApi, Sources, VolumeApi,
+    AgentApi, AttachmentApi, ContainerApi, EventApi, GatewayApi, ImageApi, ImagePeerApi, LayerApi,
+    NetworkApi, RuntimeApi, Sources, VolumeApi,
 };
 use weft_worker::cluster::{Assigned, Source};
 use weft_worker::network::tunnel::Streams;
@@ -205,6 +206,7 @@ fn services(node: &Arc<Node>) -> (AuthorizationLayer, Routes) {
         .add_service(VolumeServiceServer::new(VolumeApi::new(node.worker())))
         .add_service(PluginServiceServer::new(weft_worker::api::PluginApi::new(node.worker())))
         .add_service(AttachmentServiceServer::new(AttachmentApi::new(node.worker())))
+        .add_service(DeviceGatewayServiceServer::new(GatewayApi(node.worker().attachments())))
         .add_service(AgentServiceServer::new(agent))
         .add_service(AddressServiceServer::new(AddressApi(Arc::downgrade(node))))
         .add_service(RecoveryServiceServer::new(Recovery(Arc::downgrade(node))));

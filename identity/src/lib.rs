@@ -53,6 +53,7 @@ mod trial;
 mod trust;
 pub mod unix;
 mod verify;
+pub mod wireguard;
 
 use std::sync::Arc;
 

@@ -9,6 +9,7 @@ mod by_hand;
 pub mod callbacks;
 mod changes;
 pub mod cluster;
+mod devices;
 mod external;
 mod faults;
 mod image_directory;
@@ -38,6 +39,7 @@ use tonic::{Request, Status, service::Routes};
 use weft_model::NodeId;
 use weft_proto::v1::binding_service_server::BindingServiceServer;
 use weft_proto::v1::callback_service_server::CallbackServiceServer;
+use weft_proto::v1::device_service_server::DeviceServiceServer;
 use weft_proto::v1::fault_service_server::FaultServiceServer;
 use weft_proto::v1::fault_sync_service_server::FaultSyncServiceServer;
 use weft_proto::v1::image_directory_service_server::ImageDirectoryServiceServer;
@@ -73,6 +75,7 @@ pub fn add_services(routes: Routes, slot: ManagerSlot) -> Routes {
         .add_service(NodeServiceServer::new(api.clone()))
         .add_service(NetworkServiceServer::new(api.clone()))
         .add_service(PolicyServiceServer::new(api.clone()))
+        .add_service(DeviceServiceServer::new(api.clone()))
         .add_service(FaultServiceServer::new(api.clone()))
         .add_service(FaultSyncServiceServer::new(api.clone()))
         .add_service(BindingServiceServer::new(api.clone()))

@@ -6,7 +6,7 @@ use tonic::{Code, Status};
 use weft_model::{
     Network, Node, NodeId, Rejected, Service, State, Task, TaskState,
     id::swarm_task_id,
-    object::RemovedNode,
+    object::{ExternalAttachment, RemovedNode},
     secret::{Secret, SecretKind},
     spec::escape,
 };
@@ -56,6 +56,12 @@ pub(crate) fn service(state: &State, text: &str) -> Result<Arc<Service>, Status>
     }
     let all = state.services().map(|it| Candidate::new(it.id, &it.spec.name, it));
     find("service", text, all.collect())
+}
+
+/// Finds a device by name, ID or unique ID prefix.
+pub(crate) fn device(state: &State, text: &str) -> Result<Arc<ExternalAttachment>, Status> {
+    let all = state.devices().map(|(it, _)| Candidate::new(it.id, &it.name, it));
+    find("device", text, all.collect())
 }
 
 /// Finds a secret or config by name, ID or unique ID prefix.

@@ -5,6 +5,7 @@
 //! sent as keyed hashes, so that the node can tell that a name exists without learning it.
 
 mod change;
+mod device;
 mod discovery;
 mod fault;
 mod group;

@@ -19,9 +19,9 @@ use crate::{
         AttachmentId, ContainerId, NetworkId, NodeId, PointToPointId, SecretId, ServiceId, TaskId,
     },
     object::{
-        Allocation, ClientCertificate, Cluster, ClusterSpec, ExtraToken, LastRun, NodeDescription,
-        NodeState, PendingReason, PortBinding, Release, Secret, Slot, Subnet, UpdateStatus,
-        VolumeMark, Wanted,
+        Allocation, ClientCertificate, Cluster, ClusterSpec, DeviceAccess, ExtraToken, LastRun,
+        NodeDescription, NodeState, PendingReason, PortBinding, Release, Secret, Slot, Subnet,
+        UpdateStatus, VolumeMark, Wanted,
     },
     point_to_point::PointToPointEnd,
     rejected::Rejected,
@@ -521,6 +521,15 @@ pub enum Command {
     /// Completes the replacement of the root certificate.
     FinishRootRotation {
         id: String,
+    },
+    /// Attaches a user's device to a network, through the node of `external`.
+    AddDevice {
+        external: NewExternalAttachment,
+        access: Arc<DeviceAccess>,
+    },
+    /// Withdraws the access of a device. Its gateway then detaches it.
+    RemoveDevice {
+        id: AttachmentId,
     },
     /// Stores a fault that has not begun, under the next number.
     AddFault {

@@ -4,6 +4,7 @@
 mod client;
 mod cluster;
 mod container;
+mod device;
 mod fit;
 mod network;
 mod node;
@@ -16,6 +17,7 @@ use serde::{Deserialize, Serialize};
 pub use client::{ClientCertificate, ClientRole, SERIALS_BETWEEN};
 pub use cluster::{Cluster, ClusterSpec, DAEMON_GRACE, ExtraToken, SecretKey, Tokens};
 pub use container::{Container, Endpoint, HealthState, LastRun, Wanted};
+pub use device::{DeviceAccess, DeviceGateway};
 pub use network::{Attachment, ExternalAttachment, Holder, Network, Subnet};
 pub use node::{
     Node, NodeAddresses, NodeDescription, NodeState, PUBLIC_ADDRESSES, RemovedNode, closed_recheck,

@@ -174,6 +174,7 @@ fn listing(kind: &str) -> Option<&'static str> {
         CLIENT_CERTIFICATE => "weft cluster client-cert --ls",
         "config" => "weft config ls",
         "container" => "weft container ls --all",
+        "device" => "weft device ls",
         "fault" => "weft fault ls",
         "network" => "weft network ls",
         "node" => "weft node ls",

@@ -8,6 +8,7 @@ mod client;
 mod cluster;
 mod concerned;
 mod container;
+mod device;
 mod difference;
 mod endpoint;
 mod external;
@@ -240,7 +241,9 @@ impl State {
             Command::Withdrawn { task } => self.withdrawn(*task),
             Command::Report { node, reports } => self.report(*node, reports),
             Command::Forget { task } => self.forget(*task),
-            Command::AttachExternal { external } => self.attach_external(external),
+            Command::AttachExternal { external } => self.attach_external(external, None),
+            Command::AddDevice { external, access } => self.add_device(external, access),
+            Command::RemoveDevice { id } => self.remove_device(*id),
             Command::ExternalReady { node, id } => self.external_ready(*node, *id),
             Command::DetachExternal { node, id } => self.detach_external(*node, *id),
             Command::SetPredefined { id, spec, subnets, readdressed } => {

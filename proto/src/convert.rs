@@ -8,6 +8,7 @@ pub mod cluster;
 pub mod container;
 mod credentials;
 pub mod details;
+pub mod device;
 pub mod differences;
 pub mod environment;
 pub mod fault;

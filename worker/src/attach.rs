@@ -7,12 +7,14 @@
 
 mod backend;
 mod driver;
+mod gateway;
 mod guest;
 mod manager;
 mod member;
 mod resolved;
 mod router;
 mod sandbox;
+mod served;
 mod store;
 
 use std::path::PathBuf;
@@ -23,6 +25,7 @@ use weft_worker_runtime::ContainerId;
 use crate::host::netns::NetnsError;
 
 pub use backend::{AttachmentBackend, Held, LiveBackend};
+pub use gateway::GatewayProcess;
 pub use manager::AttachmentManager;
 pub use router::Routers;
 pub use sandbox::adopted;

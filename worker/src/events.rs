@@ -110,6 +110,12 @@ pub fn cluster_changed(before: &State, after: &State) {
             [("name", wire.id.as_str()), ("from", &from), ("to", &to), ("effect", &wire.effect)];
         publish_in(SWARM, "fault", action, wire.id.clone(), &attributes);
     }
+    let [old, new] = [before, after].map(|state| state.devices().map(|(it, _)| it));
+    for (device, change) in changes(old, new, |it| it.id) {
+        if !matches!(change, Change::UpdatedFrom(_)) {
+            change.publish("device", device.id, &device.name, device, |_| Vec::new());
+        }
+    }
     for kind in [SecretKind::Secret, SecretKind::Config] {
         for (secret, change) in changes(before.secrets(kind), after.secrets(kind), |it| it.id) {
             change.publish(kind.word(), secret.id, &secret.spec.name, secret, |_| Vec::new());

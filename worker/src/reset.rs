@@ -10,8 +10,8 @@ use weft_worker_runtime::{
 
 use crate::agent::stand_in::{self, Ending};
 use crate::{
-    attach::Routers, network::faults, network::firewall, network::tunnel::Process,
-    network::tunnel::process::Program,
+    attach::GatewayProcess, attach::Routers, network::faults, network::firewall,
+    network::tunnel::Process, network::tunnel::process::Program,
 };
 
 /// Time between the stop signal and SIGKILL, for a container whose own is unknown.
@@ -42,10 +42,12 @@ pub async fn reset(
     containers: Containers,
 ) -> Result<Vec<String>, ResetError> {
     stand_in::end(run_dir, Ending::Withdraw).await;
+    let gateway = GatewayProcess::new(run_dir).configure(None).await;
     let runtime = Embedded::new(EmbeddedConfig::new(run_dir, state_dir))?;
     let found = runtime.list().await?;
     let ended = found.iter().map(|found| end(&runtime, found, containers));
     let mut failures: Vec<String> = join_all(ended).await.into_iter().flatten().collect();
+    failures.extend(gateway.err().map(|error| format!("gateway for devices: {error}")));
     failures.extend(crate::plugins::stop_all(state_dir, run_dir).await);
     let holders = Holders::new(run_dir, state_dir)?;
     holders.end_all().await;

@@ -7,6 +7,7 @@ pub mod cluster;
 pub mod connection;
 pub mod container;
 pub mod context;
+pub mod device;
 pub mod fault;
 pub mod image;
 pub mod lab;
@@ -76,6 +77,9 @@ pub enum Command {
     /// Manage the allowed connections inside networks
     #[command(subcommand)]
     Policy(policy::PolicyCommand),
+    /// Connect laptops and phones to a network with WireGuard
+    #[command(subcommand)]
+    Device(device::DeviceCommand),
     /// Make links slow, lossy or dead for a while
     #[command(subcommand)]
     Fault(fault::FaultCommand),

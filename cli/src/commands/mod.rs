@@ -14,6 +14,7 @@ pub mod contexts;
 pub mod converge;
 pub mod copy;
 pub mod details;
+pub mod device;
 pub mod dial_stdio;
 pub mod doctor;
 pub mod events;
@@ -153,6 +154,7 @@ pub async fn run(client: &Client, command: Command, context: &mut Context<'_>) -
         Command::Node(command) => node::run(client, command, context).await,
         Command::Network(command) => network::run(client, command, context).await,
         Command::Policy(command) => policy::run(client, command, context).await,
+        Command::Device(command) => device::run(client, command, context).await,
         Command::Fault(command) => fault::run(client, command, context).await,
         Command::Volume(command) => volume::run(client, command, context).await,
         Command::Plugin(command) => plugin::run(client, command, context).await,

@@ -67,6 +67,11 @@ pub const EXAMPLES: &[(&[&str], &str)] = &[
     (&["config create"], "weft config create site ./site.conf"),
     (&["policy create"], "weft policy create --network backend --from service=api --to service=db"),
     (
+        &["device add"],
+        "weft device add --network shop --allow web:80 --qr phone\n\
+         weft device add --network shop --allow db:5432 --expires 8h -o shop.conf laptop",
+    ),
+    (
         &["fault add"],
         "weft fault add --from web --to db --delay 50ms --jitter 10ms --loss 1%\n\
          weft fault add --from etcd.1 --to etcd --partition --for 30s\n\

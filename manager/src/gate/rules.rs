@@ -145,6 +145,11 @@ pub const RULES: &[Rule] = &[
     call("/weft.v1.PolicyService/Create", Callers::API, Leader),
     call("/weft.v1.PolicyService/List", Callers::READ, Leader),
     call("/weft.v1.PolicyService/Remove", Callers::API, Leader),
+    call("/weft.v1.DeviceService/Add", Callers::API, Leader),
+    call("/weft.v1.DeviceService/List", Callers::READ, Leader),
+    call("/weft.v1.DeviceService/Get", Callers::READ, Leader),
+    call("/weft.v1.DeviceService/Remove", Callers::API, Leader),
+    call("/weft.v1.DeviceGatewayService/Report", Callers::MANAGER, Node),
     call("/weft.v1.LocalFaultService/List", Callers::LOCAL, Node),
     call("/weft.v1.LocalFaultService/Remove", Callers::LOCAL, Node),
     // A fault may cut the called manager off from the leader.

@@ -30,6 +30,7 @@ macro_rules! requests {
 }
 
 requests!(
+    AddDeviceRequest,
     AddFaultRequest,
     BindVolumeRequest,
     ClientCertificateRequest,
@@ -42,6 +43,7 @@ requests!(
     JoinTokenRequest,
     PruneNetworksRequest,
     PruneSecretsRequest,
+    RemoveDeviceRequest,
     RemoveNetworkRequest,
     RemoveNodeRequest,
     RemoveSecretRequest,

@@ -82,6 +82,7 @@ fn allowed(path: &str) -> &'static str {
         | ("weft.v1.NodeService", "List" | "Get" | "Links")
         | ("weft.v1.NetworkService" | "weft.v1.LocalNetworkService", "List" | "Get")
         | ("weft.v1.PolicyService", "List")
+        | ("weft.v1.DeviceService", "List" | "Get")
         | ("weft.v1.PluginService" | "weft.v1.FaultService", "List" | "Get")
         | ("weft.v1.BindingService", "List" | "Locate")
         | ("weft.v1.ServiceService", "List" | "Get" | "Logs")
@@ -94,6 +95,7 @@ fn allowed(path: &str) -> &'static str {
         | (_, "ServerReflectionInfo") => "LMCV",
         ("weft.v1.JoinService", "RenewExpiredCertificate") => "MWA",
         ("weft.v1.DispatcherService", "ReadSecret") => "M",
+        ("weft.v1.DeviceGatewayService", _) => "M",
         ("weft.v1.DispatcherService", "Leave") => "MWR",
         ("weft.v1.JoinService", "RenewCertificate") | ("weft.v1.DispatcherService", _) => "MW",
         ("weft.v1.AddressService", "Reflect") | ("weft.v1.CallbackService", _) => "MW",

@@ -4,13 +4,22 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{id::ServiceId, object::Network, spec::Protocol, state::State};
+use crate::{
+    id::{AttachmentId, ServiceId},
+    object::Network,
+    schema::is_default,
+    spec::Protocol,
+    state::State,
+};
 
 /// A policy whose protected service exists.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PolicyItem {
     /// The client service; `None` while it does not exist.
     pub from: Option<ServiceId>,
+    /// A device that is the client instead.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub device: Option<AttachmentId>,
     pub to: ServiceId,
     /// Empty: all ports and protocols.
     pub ports: BTreeSet<(Protocol, u16)>,
@@ -21,8 +30,18 @@ impl State {
         let id = |name: &str| self.service_named(name).map(|it| it.id);
         let items = network.policies.iter().filter_map(|policy| {
             let ports = policy.ports.clone();
-            Some(PolicyItem { from: id(&policy.from), to: id(&policy.to)?, ports })
+            Some(PolicyItem { from: id(&policy.from), device: None, to: id(&policy.to)?, ports })
         });
-        items.collect()
+        let mut items: Vec<_> = items.collect();
+        let protected: BTreeSet<_> = items.iter().map(|item| item.to).collect();
+        for external in self.externals().filter(|it| it.network == network.id) {
+            for (name, ports) in external.wanted_device().iter().flat_map(|it| &it.allow) {
+                if let Some(to) = id(name).filter(|it| protected.contains(it)) {
+                    let (device, ports) = (Some(external.id), ports.clone());
+                    items.push(PolicyItem { from: None, device, to, ports });
+                }
+            }
+        }
+        items
     }
 }

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
-use super::{Allocation, Meta};
+use super::{Allocation, DeviceAccess, Meta};
 use crate::{
     id::{AttachmentId, ContainerId, NetworkId, NodeId, ServiceId, TaskId},
     schema::is_default,
@@ -78,6 +78,21 @@ pub struct ExternalAttachment {
     pub service: Option<ServiceId>,
     /// Whether the node has verified the attachment in the kernel.
     pub ready: bool,
+    /// Present if the namespace is the router of a user's device.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub device: Option<Arc<DeviceAccess>>,
+}
+
+impl ExternalAttachment {
+    /// Returns the device, unless it is being removed.
+    pub fn wanted_device(&self) -> Option<&DeviceAccess> {
+        self.device.as_deref().filter(|device| !device.removed)
+    }
+
+    /// Returns "device" or "attachment".
+    pub fn word(&self) -> &'static str {
+        if self.device.is_some() { "device" } else { "attachment" }
+    }
 }
 
 /// Membership of one network namespace in one network.

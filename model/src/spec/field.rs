@@ -184,6 +184,14 @@ fields! {
     PolicyTo: Setting("to"),
     PolicyPort: Setting("port"),
     PolicyPortCount: Phrase("number of ports"),
+    // Devices
+    DeviceNetwork: Phrase("network of the device"),
+    DeviceKey: Phrase("public key"),
+    DeviceAllow: Setting("allow"),
+    DeviceAllowCount: Phrase("number of allowed ports"),
+    DeviceGateway: Phrase("gateway of the device"),
+    DeviceEndpoint: Setting("endpoint"),
+    DeviceLifetime: Setting("expires"),
     // Faults
     FaultSource: Phrase("source of the fault"),
     FaultTarget: Phrase("target of the fault"),

@@ -11,7 +11,7 @@ use crate::{
     command::{Applied, NewExternalAttachment},
     id::{AttachmentId, NetworkId, NodeId, ServiceId},
     mac,
-    object::{Attachment, ExternalAttachment, Holder, Meta},
+    object::{Attachment, DeviceAccess, ExternalAttachment, Holder, Meta},
     rejected::Rejected,
     spec::{Field, Invalid, check_name},
 };
@@ -31,11 +31,12 @@ impl State {
     pub(super) fn attach_external(
         &mut self,
         new: &NewExternalAttachment,
+        device: Option<Arc<DeviceAccess>>,
     ) -> Result<Applied, Rejected> {
         self.node(new.node).ok_or_else(|| not_found("node", new.node.short()))?;
         let network = self.network(new.network);
         let network = network.ok_or_else(|| not_found("network", new.network.short()))?.clone();
-        if !network.spec.attachable {
+        if !network.spec.attachable && device.is_none() {
             return Err(Rejected::Forbidden {
                 what: format!("{} cannot join network {}", new.name, network.spec.name),
                 why: "the network is not attachable".to_owned(),
@@ -79,6 +80,7 @@ impl State {
             node: new.node,
             service: new.service,
             ready: false,
+            device,
         };
         self.attachments.insert_mut(new.id, Arc::new(attachment));
         self.externals.insert_mut(new.id, Arc::new(external));
@@ -92,7 +94,7 @@ impl State {
             external.network == new.network && external.name.eq_ignore_ascii_case(&new.name)
         };
         if let Some(other) = self.externals().find(named) {
-            let (kind, name) = ("attachment".to_owned(), new.name.clone());
+            let (kind, name) = (other.word().to_owned(), new.name.clone());
             return Err(Rejected::Exists { kind, name, id: other.id.short() });
         }
         for name in std::iter::once(&new.name).chain(&new.aliases) {
@@ -203,7 +205,11 @@ impl State {
         }
     }
 
-    fn change_external(&mut self, id: AttachmentId, change: impl FnOnce(&mut ExternalAttachment)) {
+    pub(super) fn change_external(
+        &mut self,
+        id: AttachmentId,
+        change: impl FnOnce(&mut ExternalAttachment),
+    ) {
         if let Some(found) = self.external(id) {
             let mut external = ExternalAttachment::clone(found);
             change(&mut external);

@@ -186,7 +186,8 @@ impl State {
         let udp = [cluster.data_path_port, cluster.wireguard_port].map(|n| (Protocol::Udp, n));
         let addresses = self.nodes().flat_map(|node| node.description.addresses());
         let tcp = addresses.map(|it| (Protocol::Tcp, it.address.port()));
-        if tcp.chain(udp).any(|key| key == port.key()) {
+        let gateways = self.devices().map(|(_, it)| (Protocol::Udp, it.gateway.port));
+        if tcp.chain(udp).chain(gateways).any(|key| key == port.key()) {
             return Some("the cluster itself".to_owned());
         }
         let collides = |other: &ServicePort| {

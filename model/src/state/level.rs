@@ -18,6 +18,8 @@ const ROOT_ROTATION: Level = 1;
 const ENGINE_LABELS: Level = 2;
 /// Level that allows networks with plugins.
 const PLUGINS: Level = 2;
+/// Level that allows devices.
+const DEVICES: Level = 2;
 /// Level that allows secrets and configs.
 const SECRETS: Level = 1;
 /// Level from which an unreachable manager can be demoted however many others are unreachable.
@@ -88,6 +90,9 @@ impl State {
         }
         if proposal.commands.iter().any(|it| matches!(it, Command::CreatePluginNetwork { .. })) {
             return Some((PLUGINS, "a network with a plugin".to_owned()));
+        }
+        if proposal.commands.iter().any(|it| matches!(it, Command::AddDevice { .. })) {
+            return Some((DEVICES, "a device".to_owned()));
         }
         if proposal.commands.iter().any(has_public_address) {
             return Some((PUBLIC_ADDRESSES, "a public address".to_owned()));

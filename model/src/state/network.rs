@@ -220,7 +220,7 @@ impl State {
                 orphan.then(|| format!("task {}", task.name()))
             }
             Holder::External(id) => {
-                self.external(id).map(|external| format!("attachment {}", external.name))
+                self.external(id).map(|external| format!("{} {}", external.word(), external.name))
             }
             Holder::Container(id) => {
                 self.container(id).map(|container| format!("container {}", container.spec.name))

@@ -145,7 +145,7 @@ impl State {
                     && names().any(|name| external.name.eq_ignore_ascii_case(name))
             });
             if let Some(external) = taken {
-                let (kind, name) = ("attachment".to_owned(), external.name.clone());
+                let (kind, name) = (external.word().to_owned(), external.name.clone());
                 return Err(Rejected::Exists { kind, name, id: external.id.short() });
             }
         }

@@ -35,6 +35,8 @@ pub enum DeviceKind {
     Veth,
     /// One end of a veth pair, with the addresses and routes of the host itself.
     Host,
+    /// None in the host: the gateway's process creates [`GUEST_LINK`] for a WireGuard client.
+    Tunnel,
 }
 
 /// The host's device through which a guest is connected.

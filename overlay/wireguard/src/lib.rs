@@ -8,7 +8,7 @@
 //! is the thread that packets pass through, [`packet`] processes their bytes, `verifier` keeps
 //! handshakes of outsiders away from the lanes, `server` and [`Client`] connect the daemon to the
 //! engine. [`paths`] finds ways to nodes behind NAT and relays for them, also for the kernel's
-//! WireGuard; `router` is its thread.
+//! WireGuard; `router` is its thread. [`gateway`] serves stock clients, in a process of its own.
 
 #![deny(unsafe_code)]
 
@@ -17,6 +17,7 @@ mod config;
 mod engine;
 #[doc(hidden)]
 pub mod fuzzing;
+pub mod gateway;
 mod key;
 mod lane;
 mod message;

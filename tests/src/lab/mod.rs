@@ -7,6 +7,7 @@ pub mod docker;
 mod faults;
 mod firewall;
 pub mod host;
+mod laptop;
 mod namespaces;
 pub mod netns;
 mod plugin;

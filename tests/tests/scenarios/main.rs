@@ -13,6 +13,7 @@ mod cluster;
 mod containers;
 mod credentials;
 mod demo;
+mod devices;
 mod disk;
 mod docker_api;
 mod doctor;

@@ -2,6 +2,7 @@
 //! that records every request, while releases fail and nodes come and go.
 #![forbid(unsafe_code)]
 
+mod anywhere;
 mod client;
 mod events;
 mod journal;

@@ -12,7 +12,7 @@ use weft_tests::{Host, Lab, Output, Registry};
 use crate::events::Fault;
 
 pub const HOSTS: usize = 3;
-const FILES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/storm/shop");
+pub const FILES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/storm/shop");
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Service {
@@ -69,13 +69,17 @@ pub struct Shop {
 impl Shop {
     /// Creates a cluster of three managers, and a registry without images.
     pub fn new() -> Self {
-        let lab = Lab::new("storm", HOSTS);
+        let shop = Self::without_cluster(Lab::new("storm", HOSTS));
+        (1..=HOSTS).for_each(|host| shop.start_daemon(host));
+        shop.lab.found(HOSTS, 0);
+        shop
+    }
+
+    pub fn without_cluster(lab: Lab) -> Self {
         let shop = Self { registry: lab.registry(5000), lab, away: None, last_tag: 0 };
         fs::create_dir(shop.witness()).expect("the lab's directory can be written");
         // The database does not run as root.
         fs::set_permissions(shop.witness(), fs::Permissions::from_mode(0o777)).expect("it exists");
-        (1..=HOSTS).for_each(|host| shop.start_daemon(host));
-        shop.lab.found(HOSTS, 0);
         shop
     }
 

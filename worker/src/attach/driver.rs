@@ -54,9 +54,11 @@ impl AttachmentManager {
             return;
         }
         let indexed = AssignmentIndex::new(&assignments);
-        // Read after the assignments, since every attachment is saved before it is assigned.
-        let unknown = indexed.externals.keys().filter(|id| !self.is_wanted(**id));
-        for id in unknown {
+        // Read after the assignments, since every attachment but a device is saved before it is assigned.
+        let is_unknown = |id: &&AttachmentId| {
+            indexed.externals[*id].wanted_device().is_none() && !self.is_wanted(**id)
+        };
+        for id in indexed.externals.keys().filter(is_unknown) {
             match timeout(REQUEST_DEADLINE, self.backend.ask(&LeaderRequest::Detach(*id))).await {
                 Ok(Ok(())) => {
                     tracing::info!(attachment = %id.short(), "released an unknown attachment")
@@ -123,7 +125,9 @@ impl AttachmentManager {
             };
             let (source, assignments) = assigned.borrow_and_update().clone();
             let indexed = AssignmentIndex::new(&assignments);
-            let ready = indexed.externals.get(&id).map(|external| external.ready);
+            let external = indexed.externals.get(&id);
+            let external = external.filter(|it| it.device.as_ref().is_none_or(|it| !it.removed));
+            let ready = external.map(|external| external.ready);
             let unknown = source == Source::Managers && ready.is_none();
             // A router that is missing is created again.
             let there =
@@ -175,6 +179,9 @@ impl AttachmentManager {
     ) -> bool {
         // Cannot fail, since the sandbox is served.
         let _ = self.context.names.update(&dns_key(intent), self.dns_client(intent, indexed));
+        if intent.is_tunnel() && !self.served.is_open(intent.id).await {
+            return false;
+        }
         let default_route = self.has_default_route(intent, indexed);
         self.report(intent, connection.sync(intent, default_route, indexed).await)
     }
@@ -207,6 +214,9 @@ impl AttachmentManager {
     /// Removes the attachment from the kernel and then from the store; afterwards it is released at
     /// the managers.
     async fn leave(&self, intent: &Intent) {
+        if intent.is_tunnel() {
+            self.served.dropped(intent.id).await;
+        }
         let hold = hold_id(intent.sandbox_id());
         let port = self.backend.find(&hold).await.ok().flatten().map(|dns| dns.port);
         let shared = self.update_sandbox(intent, port);

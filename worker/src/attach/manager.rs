@@ -35,6 +35,7 @@ pub struct AttachmentManager {
     /// Held while a holder starts, since the attachments of a namespace share one.
     pub(super) opening: tokio::sync::Mutex<()>,
     pub(super) errors: watch::Sender<BTreeMap<AttachmentId, String>>,
+    pub(super) served: super::served::ServedDevices,
     /// Attachments with a pending call, which decides alone what becomes of them.
     calls: Mutex<BTreeSet<AttachmentId>>,
     /// Whether the local engine, which also requests attachments, holds one.
@@ -71,8 +72,8 @@ impl AttachmentManager {
         is_local: impl Fn(AttachmentId) -> bool + Send + Sync + 'static,
     ) -> Arc<Self> {
         let (context, is_local) = (Arc::clone(context), Box::new(is_local));
-        let (opening, errors, calls) = Default::default();
-        Arc::new(Self { store, backend, context, opening, errors, calls, is_local })
+        let (opening, errors, served, calls) = Default::default();
+        Arc::new(Self { store, backend, context, opening, errors, served, calls, is_local })
     }
 
     /// Whether an attachment belongs to this node.
@@ -85,9 +86,9 @@ impl AttachmentManager {
         self.backend.set_identity(identity);
     }
 
-    /// Returns all attachments, including those in progress.
+    /// Returns the attachments that were requested on this node, including those in progress.
     pub fn intents(&self) -> Vec<Intent> {
-        self.store.read().borrow().values().cloned().collect()
+        self.store.read().borrow().values().filter(|it| !it.is_tunnel()).cloned().collect()
     }
 
     /// Whether an attachment provides the default routes of its member.
@@ -288,10 +289,11 @@ impl AttachmentManager {
 /// Finds at least one attachment by ID, by name or by the beginning of an ID.
 fn find(intents: &Intents, text: &str) -> Result<Vec<Intent>, AttachError> {
     let lower = text.to_ascii_lowercase();
-    let by_id = intents.values().filter(|intent| intent.id.to_string() == lower);
-    let by_name = intents.values().filter(|intent| intent.name.eq_ignore_ascii_case(text));
+    let requested = || intents.values().filter(|intent| !intent.is_tunnel());
+    let by_id = requested().filter(|intent| intent.id.to_string() == lower);
+    let by_name = requested().filter(|intent| intent.name.eq_ignore_ascii_case(text));
     let begins = |intent: &&Intent| !lower.is_empty() && intent.id.to_string().starts_with(&lower);
-    let by_prefix = intents.values().filter(begins);
+    let by_prefix = requested().filter(begins);
     let ways: [Vec<&Intent>; 3] = [by_id.collect(), by_name.collect(), by_prefix.collect()];
     let found = ways.into_iter().find(|found| !found.is_empty()).unwrap_or_default();
     let text = weft_model::spec::escape(text, 64).trim_matches('"').to_owned();

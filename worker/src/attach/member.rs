@@ -28,6 +28,11 @@ impl Intent {
         self.device.as_ref().map(|device| device.kind)
     }
 
+    /// Whether it is a user's device, which only the managers add and remove.
+    pub(super) fn is_tunnel(&self) -> bool {
+        self.kind() == Some(DeviceKind::Tunnel)
+    }
+
     /// Returns the address at which the member reaches Weft's DNS server.
     pub fn dns_server(&self) -> Ipv4Addr {
         let [a, b, c] = match self.kind() {
@@ -43,6 +48,7 @@ impl Intent {
             && match self.kind() {
                 None => self.identity == other.identity,
                 Some(DeviceKind::Host) => true,
+                Some(DeviceKind::Tunnel) => self.id == other.id,
                 Some(_) => self.name.eq_ignore_ascii_case(&other.name),
             }
     }

@@ -9,7 +9,7 @@ use std::{
 
 use ipnet::IpNet;
 use tokio::{task::JoinSet, time::Instant};
-use weft_model::{AttachmentId, assignments::NetworkItem};
+use weft_model::{AttachmentId, assignments::NetworkItem, object::DeviceAccess};
 use weft_overlay::{
     NetworkKey,
     kernel::{
@@ -119,17 +119,19 @@ impl Connection {
         {
             return Err(RouterError::HidesNode { network: network.name.clone(), node });
         }
+        // A WireGuard client sends only packets for the network's own addresses.
+        let in_subnet = DeviceAccess::dns_server(network.subnets.iter().map(|it| it.1));
         let guest = Guest {
             device: device.clone(),
             addresses: with_prefixes(&endpoint.addresses, network),
-            router: intent.dns_server(),
+            router: in_subnet.filter(|_| intent.is_tunnel()).unwrap_or(intent.dns_server()),
             bridge: names::bridge(NetworkKey::Vni(vni)),
         };
         let lease = lease(intent, &guest.addresses, network, default_route);
         let router = Router::at(&intent.netns);
         let link = blocking(move || router.connect(&guest)).await?;
         let wanted = Some((lease.clone(), link));
-        if self.announced != wanted {
+        if self.announced != wanted && !intent.is_tunnel() {
             self.announced = None;
             self.servers.shutdown().await;
             if device.kind == DeviceKind::Host {

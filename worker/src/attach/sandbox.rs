@@ -101,9 +101,14 @@ impl AttachmentManager {
         let config = config(intent, &intent.attachments(&self.store.read().borrow()), None);
         let resolving = self.context.host.now().resolving(&config.dns);
         let client = NetworkView::of(indexed).dns_client(intent.holder(), &config.local, resolving);
+        let device = indexed.externals.get(&intent.id).and_then(|it| it.wanted_device());
         match intent.kind() {
+            // A WireGuard client asks its tunnel's server for all names, also on an internal network.
+            Some(DeviceKind::Tunnel) if device.is_some_and(|it| it.resolves_all) => {
+                DnsClient { outside: Outside::Open, ..client }
+            }
             // Without upstream servers other names fail, and the host asks its next server.
-            Some(DeviceKind::Host) => DnsClient {
+            Some(DeviceKind::Host | DeviceKind::Tunnel) => DnsClient {
                 networks: client.networks,
                 outside: Outside::Open,
                 ..DnsClient::default()

@@ -108,7 +108,10 @@ impl Worker {
             gc_threshold: config.image_gc_threshold,
         };
         let (plugins, volume_drivers) = (worker.plugins(), worker.volume_drivers());
+        let gateway =
+            worker.attachments().run_gateway(attach::GatewayProcess::new(&config.run_dir));
         let running = worker.running.get_mut();
+        running.spawn(gateway);
         running.spawn(housekeeping.run());
         running.spawn(plugins.run());
         running.spawn(volume_drivers.run());

@@ -35,6 +35,7 @@ CLUSTER_WIDE = tuple(
         "BindingService/",
         "ClusterService/Inspect",
         "ClusterService/Update",
+        "DeviceService/",
         "FaultService/",
         "NetworkService/",
         "NodeService/",

@@ -20,6 +20,7 @@ from .v1 import (
     api_pb2_grpc,
     binding_pb2_grpc,
     container_pb2_grpc,
+    device_pb2_grpc,
     fault_pb2,
     fault_pb2_grpc,
     image_pb2_grpc,
@@ -76,6 +77,7 @@ class Client:
         self.stacks = stack_pb2_grpc.StackServiceStub(channel)
         self.secrets = secret_pb2_grpc.SecretServiceStub(channel)
         self.policies = policy_pb2_grpc.PolicyServiceStub(channel)
+        self.devices = device_pb2_grpc.DeviceServiceStub(channel)
         self.bindings = binding_pb2_grpc.BindingServiceStub(channel)
         self.faults = fault_pb2_grpc.FaultServiceStub(channel)
         self.containers = api_pb2_grpc.ContainerServiceStub(channel)

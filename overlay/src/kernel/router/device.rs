@@ -23,7 +23,7 @@ pub(super) fn ensure(
     if missing {
         create(host, router, device, mtu)?;
     }
-    if device.kind != DeviceKind::Veth {
+    if !matches!(device.kind, DeviceKind::Veth | DeviceKind::Tunnel) {
         host.change(LinkUnspec::new_with_name(&device.name).mtu(mtu).up().build())?;
     }
     inside.change(LinkUnspec::new_with_name(GUEST_LINK).mtu(mtu).up().build())?;
@@ -47,6 +47,7 @@ fn create(
     // A fixed address, which neither udev nor the ports of a bridge replace.
     let mac = [&[0x02, 0x77][..], &mark.to_be_bytes()].concat();
     match device.kind {
+        DeviceKind::Tunnel => return Ok(()),
         DeviceKind::Veth | DeviceKind::Host => {
             let peer = LinkUnspec::new_with_name(GUEST_LINK).setns_by_fd(fd).build();
             let pair =

@@ -28,6 +28,7 @@ pub const ALL: &[(&str, Target)] = &[
     ("wire_receive", wire::receive),
     ("wire_messages", wire::messages),
     ("wire_relay", weft_wireguard::fuzzing::relay),
+    ("wire_gateway", weft_wireguard::gateway::fuzzing::run),
     ("wire_stream", wire::stream),
     ("image_layer", image::layer),
     ("image_archive", image::archive),

@@ -3,10 +3,11 @@
 use weft_model::spec::{Field, Invalid};
 use weft_proto::v1::Event;
 
-const TYPES: [&str; 11] = [
+const TYPES: [&str; 12] = [
     "config",
     "container",
     "daemon",
+    "device",
     "fault",
     "image",
     "network",

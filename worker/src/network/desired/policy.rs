@@ -35,6 +35,8 @@ impl AssignmentIndex<'_> {
         for (id, network) in &self.networks {
             for policy in &network.policies {
                 let clients = policy.from.into_iter().flat_map(|from| self.members_of(from, *id));
+                let clients =
+                    clients.chain(policy.device.and_then(|it| self.endpoints.get(&it).copied()));
                 let allowed = allowed(policy, clients.filter(|client| is_client(client)));
                 let tasks = self.members_of(policy.to, *id).filter(|task| is_server(task));
                 for address in tasks.flat_map(|task| &task.addresses) {
