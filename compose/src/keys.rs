@@ -46,6 +46,8 @@ const SERVICE: Shape = Object(&[
     ("deploy", DEPLOY),
     ("x-weft-drain-timeout", Text),
     ("x-weft-max-concurrent", Integer),
+    ("x-weft-schedule", Text),
+    ("x-weft-time-zone", Text),
     ("x-weft-named-ports", Short(short::assignments, &TEXTS)),
     ("x-weft-prefer-near", Text),
     ("healthcheck", HEALTHCHECK),

@@ -25,6 +25,7 @@ pub mod probe;
 mod raft;
 pub mod root;
 mod secrets;
+mod service_actions;
 mod services;
 mod sessions;
 mod stacks;

@@ -307,6 +307,29 @@ pub enum Command {
         expect: Option<u64>,
         status: UpdateStatus,
     },
+    /// Begins a run of a job.
+    RunJob {
+        id: ServiceId,
+        /// The time of the schedule, which is accepted only once; `None` for a run on request.
+        due: Option<Time>,
+    },
+    /// Passes over the times of a job's schedule until now.
+    SkipJob {
+        id: ServiceId,
+        due: Time,
+        reason: crate::object::SkipReason,
+    },
+    /// Ends the run of a scheduled job that has this `spec_version`.
+    EndJob {
+        id: ServiceId,
+        spec_version: u64,
+        result: crate::object::JobResult,
+    },
+    /// Begins an update that replaces only these tasks, on the given nodes if possible.
+    Rebalance {
+        id: ServiceId,
+        moves: BTreeMap<TaskId, NodeId>,
+    },
     /// Removes a service and stops its tasks.
     RemoveService {
         id: ServiceId,
@@ -556,6 +579,10 @@ impl Command {
             Self::CreateService { .. }
                 | Self::UpdateService { .. }
                 | Self::SetUpdateStatus { .. }
+                | Self::RunJob { .. }
+                | Self::SkipJob { .. }
+                | Self::EndJob { .. }
+                | Self::Rebalance { .. }
                 | Self::RemoveService { .. }
                 | Self::CreateTask { .. }
                 | Self::Proceed { .. }

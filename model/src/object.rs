@@ -9,6 +9,7 @@ mod fit;
 mod network;
 mod node;
 mod plugin;
+mod runs;
 mod service;
 mod volume;
 
@@ -23,6 +24,7 @@ pub use node::{
     Node, NodeAddresses, NodeDescription, NodeState, PUBLIC_ADDRESSES, RemovedNode, closed_recheck,
 };
 pub use plugin::{Allocation, DriverState, NodePlugin, PluginPool, PluginResource, Release};
+pub use runs::{JobResult, JobRun, JobRuns, SkipReason};
 pub use service::{Cause, Drain, Service, Slot, Task, TaskStatus, UpdateState, UpdateStatus};
 pub use volume::{NodeVolumes, VolumeBinding, VolumeMark, VolumeStage};
 

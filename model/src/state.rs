@@ -4,6 +4,7 @@
 //! command is validated first, and then changes everything or nothing.
 
 mod address;
+mod affinity;
 mod client;
 mod cluster;
 mod concerned;
@@ -25,7 +26,9 @@ mod plugin;
 mod point_to_point;
 mod policy;
 mod predefined;
+mod rebalance;
 mod root;
+mod runs;
 mod secret;
 mod service;
 mod task;
@@ -204,6 +207,12 @@ impl State {
             Command::SetUpdateStatus { id, expect, status } => {
                 self.set_update_status(*id, *expect, status)
             }
+            Command::RunJob { id, due } => self.run_job(*id, *due),
+            Command::SkipJob { id, due, reason } => self.skip_job(*id, *due, *reason),
+            Command::EndJob { id, spec_version, result } => {
+                self.end_job(*id, *spec_version, *result)
+            }
+            Command::Rebalance { id, moves } => self.rebalance(*id, moves),
             Command::RemoveService { id } => self.remove_service(*id),
             Command::CreateSecret { id, spec, data } => self.create_secret(*id, spec, data),
             Command::UpdateSecret { id, expect, labels, data, services } => {

@@ -7,6 +7,7 @@ use jiff::{SignedDuration, Timestamp};
 use weft_docker_types::{
     json::{
         SHORT_ID,
+        schedule::{Runs, is_between_runs},
         service::is_job,
         task::{is_wanted, reason, runs, state, state_of},
     },
@@ -97,6 +98,7 @@ pub fn unfinished_update(service: &v1::Service) -> Option<&v1::UpdateStatus> {
 /// times`.
 pub fn update_progress(service: &v1::Service, tasks: &[&v1::Task], now: Timestamp) -> String {
     let state = unfinished_update(service).map_or("", |status| &status.state).replace('_', " ");
+    let state = if service.rebalancing && state == "updating" { "rebalancing" } else { &state };
     let failure = failure(service, tasks, now).map(|it| format!(", {}", it.count()));
     format!("{state}, {}{}", updated(service, tasks), failure.unwrap_or_default())
 }
@@ -104,7 +106,9 @@ pub fn update_progress(service: &v1::Service, tasks: &[&v1::Task], now: Timestam
 fn updated(service: &v1::Service, tasks: &[&v1::Task]) -> String {
     let new = tasks.iter().filter(|task| task.spec_version == service.spec_version && runs(task));
     let slots: BTreeSet<_> = new.map(|task| slot(task)).collect();
-    format!("{} of {} done", slots.len(), service.desired_tasks)
+    // All tasks of a rebalance have the current spec.
+    let verb = if service.rebalancing { "running" } else { "done" };
+    format!("{} of {} {verb}", slots.len(), service.desired_tasks)
 }
 
 /// Returns `None` if all is well. `tasks` are all those of the service.
@@ -121,10 +125,14 @@ pub fn of(service: &v1::Service, tasks: &[&v1::Task], now: Timestamp) -> Option<
         } else {
             String::new()
         };
-        let hint = format!("{look}; then update the service again{or}");
+        let hint = match service.rebalancing {
+            true => format!("{look}; then: weft service rebalance {name}"),
+            false => format!("{look}; then update the service again{or}"),
+        };
         return found(Severity::Fault, update_text(status), hint);
     }
     let during = match update {
+        Some(_) if service.rebalancing => "rebalance in progress, ",
         Some(status) if status.state == "updating" => "update in progress, ",
         Some(_) => "rollback in progress, ",
         None => "",
@@ -138,8 +146,13 @@ pub fn of(service: &v1::Service, tasks: &[&v1::Task], now: Timestamp) -> Option<
         let text = format!("{during}{}: {}", failure.count(), end_reason(failure.task));
         return found(Severity::Fault, text, look);
     }
+    let scheduled = service.runs.as_ref().filter(|runs| runs.next_at.is_some());
+    if scheduled.is_some_and(|runs| runs.last_state() == v1::JobRunState::Failed) {
+        return found(Severity::Fault, "the last run did not complete".to_owned(), ps);
+    }
     // A job may limit how many of its tasks run at once.
     let is_short = match is_job(spec) {
+        true if is_between_runs(service) => false,
         true => service.running_tasks == 0 && service.completed_tasks < service.desired_tasks,
         false => service.running_tasks < service.desired_tasks,
     };
@@ -168,7 +181,8 @@ pub fn of(service: &v1::Service, tasks: &[&v1::Task], now: Timestamp) -> Option<
     });
     // `docker stack deploy` drops the warnings for a new service, so this may be the only one.
     let unused = || unused_log::of(spec).warnings().into_iter().next();
-    found(Severity::Note, rollback.map(update_text).or_else(unused)?, ps)
+    let skipped = || Some(format!("skipped the run of {}", Runs::local(service)?.skipped_text()?));
+    found(Severity::Note, rollback.map(update_text).or_else(skipped).or_else(unused)?, ps)
 }
 
 /// The last failure in a slot that has not recovered.

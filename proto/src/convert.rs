@@ -20,6 +20,7 @@ pub mod pin;
 pub mod port;
 pub mod reason;
 pub mod run;
+pub mod schedule;
 pub mod secret;
 pub mod seen;
 pub mod service;

@@ -33,6 +33,10 @@ pub enum ServiceCommand {
     Scale(ServiceScaleArgs),
     /// Revert changes to a service's configuration
     Rollback(ServiceRollbackArgs),
+    /// Run a job now
+    Run(ServiceRunArgs),
+    /// Move tasks until a service is spread evenly over the nodes
+    Rebalance(ServiceRebalanceArgs),
     /// Fetch the logs of a service or task
     Logs(ServiceLogsArgs),
     /// Remove one or more services
@@ -64,6 +68,12 @@ pub struct Settings {
     /// Maximum number of tasks of a replicated job that run at once (0: all)
     #[arg(long, value_name = "N", value_parser = values::replicas)]
     pub max_concurrent: Option<u32>,
+    /// Run a job at these times, such as '0 3 * * *' or @daily; none removes the schedule
+    #[arg(long, value_name = "CRON")]
+    pub schedule: Option<String>,
+    /// Time zone of the schedule, such as Europe/Berlin [default: UTC]
+    #[arg(long, value_name = "ZONE")]
+    pub time_zone: Option<String>,
     /// Maximum number of tasks per node (0: unlimited)
     #[arg(long, value_name = "N")]
     pub replicas_max_per_node: Option<u32>,
@@ -158,7 +168,7 @@ pub struct ServiceCreateArgs {
     /// those that are not healthy
     #[arg(long, value_name = "NAME=PORT[/PROTOCOL]", value_parser = values::named_port::parse)]
     pub named_port: Vec<v1::NamedPort>,
-    /// Placement constraints, such as node.labels.zone==a
+    /// Placement constraints, such as node.labels.zone==a or service!=db
     #[arg(long, value_name = "EXPR", value_parser = values::constraint)]
     pub constraint: Vec<String>,
     /// Add a placement preference, such as spread=node.labels.zone
@@ -419,6 +429,23 @@ pub struct ServiceScaleArgs {
 #[derive(Debug, Args)]
 pub struct ServiceRollbackArgs {
     pub service: String,
+    #[command(flatten)]
+    pub wait: WaitArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct ServiceRunArgs {
+    pub service: String,
+    #[command(flatten)]
+    pub wait: WaitArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct ServiceRebalanceArgs {
+    pub service: String,
+    /// Show the moves, and change nothing
+    #[arg(long)]
+    pub plan: bool,
     #[command(flatten)]
     pub wait: WaitArgs,
 }

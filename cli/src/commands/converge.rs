@@ -24,7 +24,7 @@ use self::{
     draw::{Printer, Unit},
     track::{Tracker, Verdict, View},
 };
-use super::{Context, MAX_PARALLEL};
+use super::{Context, MAX_PARALLEL, schedule};
 use crate::error::{CliError, Result};
 
 /// How long all tasks must run before the services count as stable. A command that fails at once
@@ -42,15 +42,19 @@ const REOPEN_PAUSE: Duration = Duration::from_millis(200);
 /// service, or else one line for each service. Fails with the reason of each that did not converge.
 pub async fn wait(
     client: &Client,
-    targets: Vec<Target>,
+    mut targets: Vec<Target>,
     quiet: bool,
     context: &mut Context<'_>,
 ) -> Result {
+    // Flush the results before printing progress to standard error.
+    context.out.flush()?;
+    for job in targets.iter().filter_map(Target::scheduled).filter(|_| !quiet) {
+        schedule::print_next(job, context)?;
+    }
+    targets.retain(|target| target.scheduled().is_none());
     if targets.is_empty() {
         return Ok(());
     }
-    // Flush the results before printing progress to standard error.
-    context.out.flush()?;
     let unit = if targets.len() == 1 { Unit::Tasks } else { Unit::Services };
     let mut printer = Printer::new(unit, context.terminal.err, quiet);
     if unit == Unit::Services && targets.iter().all(Target::is_unchanged) {

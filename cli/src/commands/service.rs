@@ -4,8 +4,8 @@ use tonic::Code;
 use weft_client::{Client, call, pages, request_id, retry};
 use weft_docker_types::{
     filter::Filters,
-    json::{self as docker, Trunc, task::Resolve},
-    row::Columns,
+    json::{self as docker, Trunc, schedule::Runs, task::Resolve},
+    row::{Columns, Row},
     text::escape::what,
 };
 use weft_model::spec::UnusedLog;
@@ -19,7 +19,7 @@ use super::{
     image::{credentials, pin},
     logs, network,
     notices::{each_with_notices, print_notices, warn},
-    service_plan, service_spec, style,
+    service_actions, service_plan, service_spec, style,
 };
 use crate::{
     args::{
@@ -34,16 +34,21 @@ use crate::{
     output::list,
 };
 
-/// Runs a service command.
+/// Runs a service command. The futures that hold several specs are boxed, because each caller
+/// would have copies of them on its stack.
 pub async fn run(client: &Client, command: ServiceCommand, context: &mut Context<'_>) -> Result {
     match command {
-        ServiceCommand::Create(args) => create(client, &args, context).await,
+        ServiceCommand::Create(args) => Box::pin(create(client, &args, context)).await,
         ServiceCommand::Ls(args) => ls(client, &args, context).await,
         ServiceCommand::Ps(args) => ps(client, &args, context).await,
         ServiceCommand::Inspect(args) => inspect_services(client, &args, context).await,
-        ServiceCommand::Update(args) => update(client, &args, context).await,
-        ServiceCommand::Scale(args) => scale(client, &args, context).await,
-        ServiceCommand::Rollback(args) => rollback(client, &args, context).await,
+        ServiceCommand::Update(args) => Box::pin(update(client, &args, context)).await,
+        ServiceCommand::Scale(args) => Box::pin(scale(client, &args, context)).await,
+        ServiceCommand::Rollback(args) => Box::pin(rollback(client, &args, context)).await,
+        ServiceCommand::Run(args) => Box::pin(service_actions::run(client, &args, context)).await,
+        ServiceCommand::Rebalance(args) => {
+            Box::pin(service_actions::rebalance(client, &args, context)).await
+        }
         ServiceCommand::Logs(args) => logs::service(client, &args, context).await,
         ServiceCommand::Rm(args) => {
             let remove = async |name: &str| remove(client, name).await;
@@ -74,10 +79,15 @@ async fn create(client: &Client, args: &ServiceCreateArgs, context: &mut Context
     let image = pin::image_of(&spec);
     let missing = pin::Missing::of(true, args.wait.detach);
     pin::resolve(client, &what, image, args.settings.pin, missing, context).await?.apply(&mut spec);
+    let is_scheduled = spec.schedule.is_some();
     let request = v1::CreateServiceRequest { spec: Some(spec), request_id: request_id() };
     let answer = call!(client, &what, services.create(request))?;
     let service = answer.service.unwrap_or_default();
     context.line(&service.id)?;
+    if is_scheduled && service.runs.is_none() {
+        let why = "the leader is too old for schedules, and runs the job once, now";
+        return Err(CliError::refused(what, why).or_hint("upgrade Weft on all nodes"));
+    }
     wait_converged(client, service, None, Goal::Converge, args.wait, context).await
 }
 
@@ -109,19 +119,26 @@ async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Resu
     print_services(client, all(client, "service ls").await?, args, context).await
 }
 
-/// The table of services while one of them has an unfinished update.
-const WITH_UPDATES: Columns = Columns {
-    shown: &[
-        ("ID", "ID"),
-        ("Name", "NAME"),
-        ("Mode", "MODE"),
-        ("Replicas", "REPLICAS"),
-        ("Image", "IMAGE"),
-        ("Ports", "PORTS"),
-        ("Update", "UPDATE"),
-    ],
-    ..docker::service::COLUMNS
-};
+/// Returns the table of services, with the further columns that some row has.
+fn columns(rows: &[Row]) -> Columns {
+    const ID: (&str, &str) = ("ID", "ID");
+    const NAME: (&str, &str) = ("Name", "NAME");
+    const MODE: (&str, &str) = ("Mode", "MODE");
+    const REPLICAS: (&str, &str) = ("Replicas", "REPLICAS");
+    const IMAGE: (&str, &str) = ("Image", "IMAGE");
+    const PORTS: (&str, &str) = ("Ports", "PORTS");
+    const LAST: (&str, &str) = ("LastRun", "LAST RUN");
+    const NEXT: (&str, &str) = ("NextRun", "NEXT RUN");
+    const UPDATE: (&str, &str) = ("Update", "UPDATE");
+    let has = |(key, _): (&str, &str)| rows.iter().any(|row| row.table.contains_key(key));
+    let shown = match (has(NEXT), has(UPDATE)) {
+        (false, false) => docker::service::COLUMNS.shown,
+        (false, true) => &[ID, NAME, MODE, REPLICAS, IMAGE, PORTS, UPDATE],
+        (true, false) => &[ID, NAME, MODE, REPLICAS, IMAGE, PORTS, LAST, NEXT],
+        (true, true) => &[ID, NAME, MODE, REPLICAS, IMAGE, PORTS, LAST, NEXT, UPDATE],
+    };
+    Columns { shown, ..docker::service::COLUMNS }
+}
 
 pub async fn print_services(
     client: &Client,
@@ -140,7 +157,7 @@ pub async fn print_services(
     services.sort_by_key(|service| service.spec.as_ref().map(|spec| spec.name.clone()));
     let trunc = Trunc::unless(args.no_trunc);
     let is_table = !args.quiet && args.format.as_deref().is_none_or(|it| it.trim() == "table");
-    let (mut columns, mut rows) = (docker::service::COLUMNS, Vec::new());
+    let mut rows = Vec::new();
     for service in &services {
         let mut row = docker::service::row(service, trunc);
         if is_table && condition::unfinished_update(service).is_some() {
@@ -151,11 +168,14 @@ pub async fn print_services(
             let text =
                 condition::update_progress(service, &Vec::from_iter(&tasks), (context.now)());
             row.table.insert("Update".to_owned(), text);
-            columns = WITH_UPDATES;
+        }
+        if let Some(runs) = Runs::local(service).filter(|_| is_table) {
+            row.table.insert("LastRun".to_owned(), runs.last_text());
+            row.table.insert("NextRun".to_owned(), runs.next);
         }
         rows.push(row);
     }
-    list::print(columns, &rows, style(args), context.out)
+    list::print(columns(&rows), &rows, style(args), context.out)
 }
 
 pub async fn all(client: &Client, what: &str) -> Result<Vec<v1::Service>> {
@@ -249,6 +269,7 @@ fn update_request(
     let paths = [
         ("*", true),
         ("named_ports", old.is_some_and(|old| old.named_ports != spec.named_ports)),
+        ("schedule", old.is_some_and(|old| old.schedule != spec.schedule)),
         ("prefer_near", old.is_some_and(|old| old.prefer_near != spec.prefer_near)),
     ];
     let paths = paths.into_iter().filter(|(_, named)| *named).map(|(path, _)| path.to_owned());
@@ -329,7 +350,8 @@ async fn update(client: &Client, args: &ServiceUpdateArgs, context: &mut Context
     })
     .await?;
     context.line(&args.service)?;
-    wait_converged(client, after, Some(&before), Goal::Converge, args.wait, context).await
+    let goal = if changes.force && after.runs.is_some() { Goal::Run } else { Goal::Converge };
+    wait_converged(client, after, Some(&before), goal, args.wait, context).await
 }
 
 /// Only `--image` pins anew, so that no other change moves a service to a new version.

@@ -13,7 +13,7 @@ use weft_proto::{
     v1::{self, service_mode::Mode},
 };
 
-use super::{capabilities, health, publish, rollout, run_spec};
+use super::{capabilities, health, publish, rollout, run_spec, schedule};
 use crate::{
     args::{
         secret::SecretChanges,
@@ -54,6 +54,7 @@ pub fn create(args: &ServiceCreateArgs, name: &str) -> Result<v1::ServiceSpec> {
         }),
         // `settings` sets these, for `update` too.
         endpoint_mode: 0,
+        schedule: None,
         drain_timeout: None,
         prefer_near: String::new(),
         restart: None,
@@ -184,6 +185,7 @@ fn settings(spec: &mut v1::ServiceSpec, given: &Settings) -> Result {
     }
     container_settings(spec.container.get_or_insert_default(), given);
     restart_settings(spec, given);
+    schedule::apply(spec, given)?;
     rollout::apply(spec, &given.rollout)
 }
 

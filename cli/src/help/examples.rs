@@ -45,6 +45,8 @@ pub const EXAMPLES: &[(&[&str], &str)] = &[
     ),
     (&["service scale"], "weft service scale web=5 api=2"),
     (&["service rollback"], "weft service rollback web"),
+    (&["service run"], "weft service run backup"),
+    (&["service rebalance"], "weft service rebalance --plan web\nweft service rebalance web"),
     (&["service logs"], "weft service logs -f --tail 100 web"),
     (&["service rm"], "weft service rm web"),
     (

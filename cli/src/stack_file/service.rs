@@ -33,6 +33,11 @@ impl Converter<'_> {
             self.service_key(&mut spec, key, node)?;
             validate(&spec, node)?;
         }
+        if let Some(node) = service.get("x-weft-time-zone") {
+            let missing = || node.diagnostic("requires `x-weft-schedule`");
+            spec.schedule.as_mut().ok_or_else(missing)?.time_zone = node.text().to_owned();
+            validate(&spec, node)?;
+        }
         for (key, node) in deploy.entries() {
             self.deploy_key(&mut spec, key, node)?;
             validate(&spec, node)?;
@@ -57,6 +62,9 @@ impl Converter<'_> {
             "restart" => spec.restart = Some(deploy::restart(node)?),
             "x-weft-drain-timeout" => spec.drain_timeout = Some(node.parse(duration)?),
             "x-weft-max-concurrent" => deploy::max_concurrent(spec, node)?,
+            "x-weft-schedule" => spec.schedule.get_or_insert_default().cron = node.text().into(),
+            // It may come before the schedule.
+            "x-weft-time-zone" => {}
             "x-weft-prefer-near" => spec.prefer_near = node.parse(values::prefer_near)?,
             "x-weft-named-ports" => {
                 spec.named_ports = node.parse_items(values::named_port::parse)?;

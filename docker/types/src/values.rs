@@ -185,10 +185,10 @@ pub fn network(text: &str) -> Result<v1::NetworkAttachmentSpec, ValueError> {
     if spec.network.is_empty() { Err("missing network name".into()) } else { Ok(spec) }
 }
 
-/// Checks a constraint, `KEY==VALUE` or `KEY!=VALUE`, with one of the node keys.
+/// Checks a constraint, `KEY==VALUE` or `KEY!=VALUE`, with one of the known keys.
 pub fn constraint(text: &str) -> Result<String, String> {
     const KEYS: &str = "node.id, node.hostname, node.ip, node.role, node.platform.os, \
-                        node.platform.arch, node.labels.NAME";
+                        node.platform.arch, node.labels.NAME, service";
     let split = text.find("==").or_else(|| text.find("!="));
     let Some(at) = split else {
         return Err("expected KEY==VALUE or KEY!=VALUE, such as node.role==worker".into());
@@ -209,6 +209,7 @@ pub fn constraint(text: &str) -> Result<String, String> {
             | "node.role"
             | "node.platform.os"
             | "node.platform.arch"
+            | "service"
     );
     let labelled = ["node.labels.", "engine.labels."]
         .iter()

@@ -8,6 +8,8 @@ use weft_model::{
     spec::{Availability, Mount, Reservations},
 };
 
+use crate::affinity::{self, Conflict};
+
 /// Reason why a node is unsuitable for a task.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum FilterReason {
@@ -16,6 +18,7 @@ pub(crate) enum FilterReason {
     OutOfTouch,
     /// Paused or drained.
     Unavailable(&'static str),
+    Affinity(Conflict),
     /// The constraint as written by the user.
     Constraint(String),
     /// The image is for other platforms.
@@ -96,6 +99,9 @@ pub(crate) fn check(
     if let Some(broken) = placement.constraints.iter().find(|c| !c.allows(node)) {
         return Err(FilterReason::Constraint(broken.to_string()));
     }
+    if let Some(conflict) = affinity::conflict(state, service, task.slot, node.id) {
+        return Err(FilterReason::Affinity(conflict));
+    }
     if !runs_image(service, node) {
         return Err(FilterReason::Platform);
     }
@@ -115,6 +121,9 @@ pub(crate) fn check(
     let most = placement.max_replicas_per_node;
     if most > 0 && other_slots(state, task, node) >= most as usize {
         return Err(FilterReason::Replicas(most));
+    }
+    if affinity::awaits_stop(state, service, task.slot, node.id) {
+        return Err(FilterReason::Releasing);
     }
     check_room(state, task, node)
 }
@@ -211,6 +220,7 @@ pub(crate) fn explain(reasons: &Reasons) -> String {
                 FilterReason::Constraint(constraint) => {
                     format!("scheduling constraint {constraint} not satisfied on {nodes}")
                 }
+                FilterReason::Affinity(conflict) => conflict.explain(&nodes),
                 FilterReason::Platform => format!("unsupported platform on {nodes}"),
                 FilterReason::Plugin(name) => format!("missing plugin on {nodes}: {name}"),
                 FilterReason::HostPort(port) => {
@@ -238,7 +248,9 @@ pub(crate) fn explain(reasons: &Reasons) -> String {
 /// last, because it excludes nodes on purpose. `overlaps` says whether the task has to start beside
 /// the one that it replaces.
 pub(crate) fn hint(reasons: &Reasons, overlaps: bool) -> &'static str {
-    match reasons.keys().min_by_key(|reason| matches!(reason, FilterReason::Constraint(_))) {
+    match reasons.keys().min_by_key(|reason| {
+        matches!(reason, FilterReason::Affinity(_) | FilterReason::Constraint(_))
+    }) {
         Some(FilterReason::Releasing) => "",
         Some(FilterReason::Insufficient(_)) if overlaps => {
             "use --update-order stop-first, lower --reserve-memory or --reserve-cpu, or add nodes"
@@ -249,6 +261,7 @@ pub(crate) fn hint(reasons: &Reasons, overlaps: bool) -> &'static str {
         Some(FilterReason::OutOfTouch) => "weft node ls: start the daemon on nodes that are down",
         Some(FilterReason::Unavailable(_)) => "weft node update --availability active NODE",
         Some(FilterReason::Constraint(_)) => "weft node update --label-add KEY=VALUE NODE",
+        Some(FilterReason::Affinity(conflict)) => conflict.hint(),
         Some(FilterReason::Platform) => "use an image for the architecture of the nodes",
         Some(FilterReason::Plugin(_)) => "start the plugin on the nodes: weft plugin install NAME",
         Some(FilterReason::HostPort(_)) => "scale down, add nodes, or publish with mode=ingress",

@@ -11,8 +11,10 @@ use weft_model::{
 
 use crate::ids::IdSource;
 use crate::{
+    affinity::Conflict,
     draft::Draft,
-    filter, orchestrator, rollout, run_rounds,
+    filter::{self, FilterReason},
+    orchestrator, rollout, run_rounds,
     slots::{awaits_node, fills, is_current, matches_spec, may_stay, must_move, node_of, serves},
     volumes::{self, Home},
 };
@@ -63,6 +65,7 @@ pub fn of(state: &State, service: &Service, ids: &mut dyn IdSource) -> Forecast 
     let running = kept.iter().filter(|task| serves(next, task)).count();
     let kept_slots: BTreeSet<_> = kept.iter().map(|task| task.slot).collect();
     let added = match service.spec.mode.replicas() {
+        _ if service.is_between_runs() => 0,
         Some(replicas) if service.spec.mode.is_job() => {
             let done = next.tasks_of(service.id).filter(|task| service.is_completed_by(task));
             (replicas as usize).saturating_sub(kept_slots.len() + done.count())
@@ -119,7 +122,13 @@ pub fn evictions(state: &State, node: &Node) -> Vec<String> {
         let moves = matches!(task.slot, Slot::Replica(_))
             && must_move(state, service, task)
             && volumes::home(state, service, task.slot) == Home::Anywhere;
-        let fits = |other: &Arc<Node>| filter::check(state, service, task, other).is_ok();
+        // A service that the task runs beside has to move too.
+        let fits = |other: &Arc<Node>| {
+            matches!(
+                filter::check(state, service, task, other),
+                Ok(()) | Err(FilterReason::Affinity(Conflict::Absent(_)))
+            )
+        };
         (moves && !state.nodes().any(fits)).then(|| {
             let (name, host) = (&service.spec.name, &node.description.hostname);
             format!("no other node can take the tasks of service {name}; those on {host} stop")

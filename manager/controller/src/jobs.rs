@@ -19,6 +19,9 @@ pub(crate) fn run(
     ids: &mut dyn IdSource,
 ) {
     stop_superseded(draft, service);
+    if service.is_between_runs() {
+        return;
+    }
     let mut slots = slots::of(draft.state(), service);
     let state = draft.state().clone();
     let is_active = |task: &Task| fills(&state, task) || is_ending(&state, task);

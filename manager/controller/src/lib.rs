@@ -5,11 +5,13 @@
 //! immediately, and all decisions become one log entry: everything that a service needs to start is
 //! decided in a single run.
 //!
-//! The API shares some of these functions: [`choose`] for new networks, [`forecast`] for plans,
+//! The API shares some of these functions: [`choose`] for new networks, [`forecast`] and
+//! [`rebalance`] for plans, [`runs`] for jobs, [`affinity`] for warnings,
 //! [`volumes`] for bindings, and [`templates`] and [`secrets`] for what a node is sent.
 
 #![forbid(unsafe_code)]
 
+pub mod affinity;
 mod allocator;
 mod bind;
 pub mod choose;
@@ -27,10 +29,12 @@ mod load;
 mod orchestrator;
 pub mod plain;
 mod reaper;
+pub mod rebalance;
 mod replace;
 mod restart;
 mod rollout;
 mod root;
+pub mod runs;
 mod scale;
 mod scheduler;
 pub mod secrets;
@@ -82,7 +86,9 @@ impl Incremental {
     pub fn step(&mut self, state: &State, now: Time, ids: &mut dyn IdSource) -> Step {
         let mut draft = Draft::new(state, now);
         draft.scope = self.checked.as_ref().and_then(|(checked, unsettled)| {
-            Some(changed_services(checked, state)?.union(unsettled).copied().collect())
+            let mut scope = &changed_services(checked, state)? | unsettled;
+            scope.extend([checked, state].into_iter().flat_map(affinity::involved));
+            Some(scope)
         });
         run_rounds(&mut draft, ids);
         // Other services may need commands too if the draft was full, or if it has created a

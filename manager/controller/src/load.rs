@@ -9,6 +9,7 @@ use std::{
 use weft_model::{Node, NodeId, Service, ServiceId, State, Task, Time};
 
 use crate::{
+    affinity,
     slots::{self, has_failed, is_current, node_of},
     spread::Spread,
 };
@@ -31,6 +32,8 @@ pub(crate) struct ServiceLoad {
     pub spread: Spread,
     /// Nodes on which the current spec keeps failing.
     pub faulty: BTreeSet<NodeId>,
+    /// Nodes on which other tasks count on the service.
+    pub accompanied: BTreeSet<NodeId>,
     pub slots: slots::Slots,
 }
 
@@ -52,7 +55,8 @@ impl Load {
                 }
             }
             let faulty = faulty_nodes(state, service, now);
-            services.insert(service.id, ServiceLoad { spread, faulty, slots });
+            let accompanied = affinity::accompanied_on(state, service);
+            services.insert(service.id, ServiceLoad { spread, faulty, accompanied, slots });
         }
         let mut load = Self { all, ranking: BTreeMap::new(), services };
         load.ranking = state.nodes().map(|node| (load.rank(node), Arc::clone(node))).collect();

@@ -7,9 +7,10 @@ use weft_model::{Command, Desired, NodeId, Service, State, Task, TaskState};
 
 use crate::ids::IdSource;
 use crate::{
+    affinity,
     draft::Draft,
     fill::{fill, settle},
-    jobs, scale,
+    jobs, runs, scale,
     slots::{self, has_started, is_away, is_current, matches_spec, may_stay, must_move, node_of},
     volumes::{self, Home},
 };
@@ -25,6 +26,7 @@ pub(crate) fn run(draft: &mut Draft, ids: &mut dyn IdSource) {
         slots.values().for_each(|tasks| settle(draft, &service, tasks));
         if service.spec.mode.is_job() {
             jobs::run(draft, &service, &wanted, ids);
+            runs::advance(draft, &service, &wanted);
             continue;
         }
         let has_served = slots.values().flatten().any(|task| task.ran_since.is_some());
@@ -43,6 +45,7 @@ fn retain(draft: &mut Draft, service: &Service) {
     let mut same: Vec<_> = live()
         .filter(|task| !is_current(service, task) && state.has_spec(task, &service.spec))
         .filter(|task| node_of(&state, task).is_none_or(|it| matches_spec(&state, service, it)))
+        .filter(|task| !affinity::is_misplaced(&state, service, task))
         .collect();
     if same.is_empty() || service.spec.mode.is_job() || !state.supports(Task::HANDOVER_LEVEL) {
         return;

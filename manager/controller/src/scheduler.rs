@@ -5,10 +5,11 @@ use std::{collections::BTreeMap, sync::Arc};
 use weft_model::{
     Command, Desired, Node, NodeId, Service, ServiceId, State, Task, TaskState,
     object::{PendingReason, Slot},
+    spec::{Affinity, Availability},
 };
 
 use crate::{
-    bind,
+    affinity, bind,
     draft::Draft,
     filter::{self, FilterReason, Reasons},
     load::Load,
@@ -31,7 +32,7 @@ pub(crate) fn run(draft: &mut Draft) {
         return;
     }
     // In the order of the slots, scaling down by the spread tends to leave the lowest numbers.
-    waiting.sort_by_key(|task| (task.service, task.slot));
+    waiting.sort_by_cached_key(|task| (turn(draft.state(), task), task.service, task.slot));
     let mut load = Load::of(draft.state(), &waiting, draft.now());
     // If no node is suitable for one replica, none is for the next of the same spec.
     let mut unplaceable: BTreeMap<(ServiceId, u64), Obstacle> = BTreeMap::new();
@@ -73,6 +74,25 @@ pub(crate) fn run(draft: &mut Draft) {
     }
 }
 
+/// Orders a service after those that it runs beside. One with exclusions comes after those without:
+/// spread over all nodes, it would leave them none.
+fn turn(state: &State, task: &Task) -> Option<(usize, usize)> {
+    let service = state.service(task.service)?;
+    let apart = state.partners(service, Affinity::Apart).filter(|it| it.id != service.id);
+    Some((state.placed_before(service).len(), apart.count()))
+}
+
+/// Returns an obstacle that passes by itself if the task is to follow a service off a drained node.
+/// Its predecessor then serves for as long as that service is there.
+fn awaited_move(state: &State, load: &Load, service: &Service, task: &Task) -> Option<Obstacle> {
+    let node = state.node(predecessor(load, task)?)?;
+    let mut others = state.partners(service, Affinity::Beside);
+    let other = &others.find(|other| affinity::is_on(state, other, node.id))?.spec.name;
+    let reason = format!("waiting for service {other} to leave {}", node.description.hostname);
+    (node.spec.availability == Availability::Drain && node.in_touch())
+        .then_some((reason, String::new()))
+}
+
 /// Returns the node of the live task that `task` is going to replace.
 fn predecessor(load: &Load, task: &Task) -> Option<NodeId> {
     let slot = load.of_service(task.service)?.slots.get(&task.slot)?;
@@ -90,7 +110,9 @@ fn place(
     let (node, volume) = match home {
         Home::Anywhere => {
             return choose(state, load, service, task).map_err(|reasons| {
-                (filter::explain(&reasons), filter::hint(&reasons, overlaps).to_owned())
+                awaited_move(state, load, service, task).unwrap_or_else(|| {
+                    (filter::explain(&reasons), filter::hint(&reasons, overlaps).to_owned())
+                })
             });
         }
         Home::Node { node, volume } => (state.node(node), volume),
@@ -107,8 +129,9 @@ fn place(
 }
 
 /// Chooses a suitable node. In this order, it prefers one that stays within the maximum of replicas,
-/// one on which the service does not keep failing, one with few tasks of the service, one with few
-/// tasks, and that of the task's predecessor.
+/// one on which the service does not keep failing, the one that a rebalance has planned, one with few
+/// tasks of the service, one with tasks that were placed beside the service, one with few tasks,
+/// and that of the task's predecessor.
 fn choose(
     state: &State,
     load: &Load,
@@ -118,13 +141,20 @@ fn choose(
     let (mut reasons, mut best) = (Reasons::new(), None::<(_, &Arc<Node>)>);
     let Some(own) = load.of_service(service.id) else { return Err(reasons) };
     let before = predecessor(load, task);
+    let mut slot = own.slots.get(&task.slot).into_iter().flatten().filter(|old| old.is_live());
+    let planned = slot.find_map(|old| service.rebalance.get(&old.id));
     for (tasks, node) in load.nodes() {
         let is_same = before == Some(node.id);
         let exceeds = is_same && filter::overlap_exceeds_replicas(state, service, task, node);
         let (is_faulty, crowding) = (own.faulty.contains(&node.id), own.spread.crowding(node));
         // No later node can be better.
-        let is_ideal = before.is_none() && !is_faulty && crowding.iter().all(|count| *count == 0);
-        let rank = (exceeds, is_faulty, crowding, tasks, !is_same);
+        let is_ideal = before.is_none()
+            && own.accompanied.is_empty()
+            && !is_faulty
+            && crowding.iter().all(|count| *count == 0);
+        let (is_planned, is_expected) =
+            (planned == Some(&node.id), own.accompanied.contains(&node.id));
+        let rank = (exceeds, is_faulty, !is_planned, crowding, !is_expected, tasks, !is_same);
         if best.as_ref().is_some_and(|(best, _)| *best <= rank) {
             continue;
         }

@@ -8,7 +8,7 @@ use weft_model::{
     spec::Availability,
 };
 
-use crate::{draft::Draft, filter::carries_networks};
+use crate::{affinity, draft::Draft, filter::carries_networks};
 
 /// Tasks by slot, newest first.
 pub(crate) type Slots = BTreeMap<Slot, Vec<Arc<Task>>>;
@@ -99,17 +99,21 @@ pub(crate) fn must_move(state: &State, service: &Service, task: &Task) -> bool {
 
 /// Returns whether the task needs no successor. A paused update asks for none.
 pub(crate) fn may_stay(state: &State, service: &Service, task: &Task) -> bool {
-    (is_current(service, task) || service.is_paused()) && !must_move(state, service, task)
+    let is_wanted = is_current(service, task) && !service.rebalance.contains_key(&task.id);
+    (is_wanted || service.is_paused()) && !must_move(state, service, task)
 }
 
 pub(crate) fn is_suitable(state: &State, service: &Service, node: &Node) -> bool {
     node.spec.availability != Availability::Drain && matches_spec(state, service, node)
 }
 
-/// Returns whether the node has what the spec asks for, whatever its availability.
+/// Returns whether the node has what the spec asks for, whatever its availability. Affinity counts
+/// only for a global service, whose nodes it selects; other tasks stay where they were placed.
 pub(crate) fn matches_spec(state: &State, service: &Service, node: &Node) -> bool {
     carries_networks(state, service, node)
         && service.spec.placement.constraints.iter().all(|constraint| constraint.allows(node))
+        && (service.spec.mode.replicas().is_some()
+            || affinity::own_conflict(state, service, Slot::Node(node.id), node.id).is_none())
 }
 
 /// Returns whether a suitable node is neither connected nor given up, so that it is too early to

@@ -9,6 +9,7 @@ use weft_model::{Node, NodeId, Service};
 type Group = Vec<Option<String>>;
 
 /// Numbers of tasks by node, and by each level of the placement preferences.
+#[derive(Clone)]
 pub(crate) struct Spread {
     labels: Vec<String>,
     groups: BTreeMap<Group, usize>,

@@ -1,11 +1,14 @@
 //! Tests of the controllers on a small cluster with simulated workers.
 
+mod affinity;
 mod closed;
 mod handover;
 mod placing;
 mod plugins;
 mod policies;
+mod rebalancing;
 mod replacing;
+mod schedules;
 mod volumes;
 mod world;
 

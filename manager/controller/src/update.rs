@@ -20,6 +20,8 @@ pub(crate) fn run(draft: &mut Draft) {
         let Some(rollout) = Rollout::of(draft, &service, &slots) else { continue };
         let Some(failed) = rollout.fatal_failure() else { continue };
         match service.update_config().failure_action {
+            // The previous spec has nothing to do with a rebalance.
+            _ if !service.rebalance.is_empty() => pause(draft, &service, update, failed),
             FailureAction::Rollback => roll_back(draft, &service, update, failed),
             FailureAction::Pause | FailureAction::Continue => {
                 pause(draft, &service, update, failed)
@@ -31,6 +33,7 @@ pub(crate) fn run(draft: &mut Draft) {
 fn pause(draft: &mut Draft, service: &Service, update: &UpdateStatus, failed: &Task) {
     let (state, what) = match update.state {
         UpdateState::RollbackStarted => (UpdateState::RollbackPaused, "rollback"),
+        _ if !service.rebalance.is_empty() => (UpdateState::Paused, "rebalance"),
         _ => (UpdateState::Paused, "update"),
     };
     let message = format!(
@@ -67,6 +70,7 @@ fn roll_back(draft: &mut Draft, service: &Service, update: &UpdateStatus, failed
 pub(crate) fn complete(draft: &mut Draft, service: &Service, update: &UpdateStatus) {
     let (state, message) = match update.state {
         UpdateState::RollbackStarted => (UpdateState::RollbackCompleted, "rollback completed"),
+        _ if !service.rebalance.is_empty() => (UpdateState::Completed, "rebalance completed"),
         _ => (UpdateState::Completed, "update completed"),
     };
     let completed = Some(draft.now());

@@ -47,6 +47,9 @@ fn keep_unnamed(new: &mut v1::ServiceSpec, present: &ServiceSpec, paths: &[Strin
     if new.named_ports.is_empty() && !present.named_ports.is_empty() && is_unnamed("named_ports") {
         new.named_ports = service::spec(present).named_ports;
     }
+    if new.schedule.is_none() && present.schedule.is_some() && is_unnamed("schedule") {
+        new.schedule = service::spec(present).schedule;
+    }
     if new.prefer_near.is_empty() && is_unnamed("prefer_near") {
         new.prefer_near.extend(present.prefer_near.iter().map(ToString::to_string));
     }

@@ -121,7 +121,7 @@ async fn merge(
         if logs.is_empty() && (service.is_none() || is_refused) {
             break;
         }
-        let is_job = service.is_some_and(|service| service.spec.mode.is_job());
+        let is_job = service.is_some_and(|it| it.spec.mode.is_job() && it.spec.schedule.is_none());
         let is_followed = service.is_some();
         drop(state);
         let changed = async {

@@ -30,7 +30,7 @@ use weft_proto::{
     },
 };
 
-use super::{Answer, Api, changes, logs, pages, plan, secrets};
+use super::{Answer, Api, changes, logs, pages, plan, secrets, service_actions};
 use crate::{resolve, shared::named};
 
 #[tonic::async_trait]
@@ -116,6 +116,17 @@ impl ServiceService for Api {
         Ok(Response::new(RollbackServiceResponse { service: Some(changed(&state, &id)?) }))
     }
 
+    async fn run(&self, request: Request<v1::RunServiceRequest>) -> Answer<v1::RunServiceResponse> {
+        service_actions::run(self, request.get_ref()).await.map(Response::new)
+    }
+
+    async fn rebalance(
+        &self,
+        request: Request<v1::RebalanceServiceRequest>,
+    ) -> Answer<v1::RebalanceServiceResponse> {
+        service_actions::rebalance(self, request.get_ref()).await.map(Response::new)
+    }
+
     async fn remove(
         &self,
         request: Request<RemoveServiceRequest>,
@@ -167,11 +178,8 @@ pub(super) fn requested_update(
     }
     prepare_ports(state, &mut spec, &service.spec.ports)?;
     spec.force_update = service.spec.force_update + u64::from(request.force);
-    // New contents are not rolled out to a job; its next run takes them.
     if spec.mode.is_job() && !spec.makes_same_tasks(&service.spec) {
-        for usage in &mut spec.container.secrets {
-            usage.version = usage.version.and_then(|old| Some(state.secret(old.id)?.newest()));
-        }
+        state.take_newest_secrets(&mut spec);
     }
     let expect = (request.version != 0).then_some(request.version);
     let kind = if resumes(state, service, &spec) { UpdateKind::Resume } else { UpdateKind::Update };
@@ -197,6 +205,7 @@ fn changed(state: &State, text: &str) -> Result<v1::Service, Status> {
     let mut notices = notices::of_service(state, &service);
     notices.extend(weft_proto::convert::port::passed_firewalls(state, &service.spec.ports));
     notices.extend(weft_manager_controller::plain::notice(state, &service));
+    notices.extend(weft_manager_controller::affinity::notices(state, &service));
     Ok(v1::Service { notices, ..to_wire(state, &service) })
 }
 

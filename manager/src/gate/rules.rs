@@ -173,6 +173,8 @@ pub const RULES: &[Rule] = &[
     call("/weft.v1.ServiceService/Update", Callers::API, Leader),
     call("/weft.v1.ServiceService/PlanUpdate", Callers::API, Leader),
     call("/weft.v1.ServiceService/Rollback", Callers::API, Leader),
+    call("/weft.v1.ServiceService/Run", Callers::API, Leader),
+    call("/weft.v1.ServiceService/Rebalance", Callers::API, Leader),
     call("/weft.v1.ServiceService/Remove", Callers::API, Leader),
     stream("/weft.v1.ServiceService/Logs", Callers::READ, Leader),
     call("/weft.v1.StackService/Deploy", Callers::API, Leader),

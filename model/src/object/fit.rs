@@ -12,7 +12,7 @@ use crate::spec::{
 
 impl Constraint {
     /// Returns whether the node satisfies the condition. Values are compared case-insensitively, as
-    /// in Docker.
+    /// in Docker. A condition on a service depends on tasks, and is left to the scheduler.
     pub fn allows(&self, node: &Node) -> bool {
         let matches = match &self.key {
             Key::Id => self.value.eq_ignore_ascii_case(&node.id.to_string()),
@@ -23,6 +23,7 @@ impl Constraint {
             Key::Arch => self.value.eq_ignore_ascii_case(&node.description.architecture),
             Key::Label(label) => self.matches_label(&node.spec.labels, label),
             Key::EngineLabel(label) => self.matches_label(&node.description.labels, label),
+            Key::Service => return true,
         };
         match self.equal {
             Comparison::Equal => matches,

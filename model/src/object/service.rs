@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Meta, PendingReason};
+use super::{JobRuns, Meta, PendingReason};
 use crate::{
     id::{AttachmentId, NetworkId, NodeId, ServiceId, TaskId},
     schema::{Level, is_default},
@@ -59,15 +59,32 @@ pub struct Service {
     pub spec: Arc<ServiceSpec>,
     /// Spec before the last change.
     pub previous: Option<Arc<ServiceSpec>>,
-    /// Version of the service at the last change that affects its tasks.
+    /// Version of the service at the last change that affects its tasks, or at the start of a
+    /// job's last run.
     pub spec_version: u64,
     /// Virtual addresses by network: one per IP family.
     pub vips: BTreeMap<NetworkId, Vec<IpAddr>>,
     /// Current or most recent rolling update.
     pub update: Option<UpdateStatus>,
+    /// Present for a scheduled job. It outlasts the schedule, whose removal must not start a run.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub runs: Option<JobRuns>,
+    /// If the unfinished `update` is a rebalance: the tasks to replace, with their next nodes.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub rebalance: BTreeMap<TaskId, NodeId>,
 }
 
 impl Service {
+    /// Returns whether this is a job that gets no tasks until its next run.
+    pub fn is_between_runs(&self) -> bool {
+        self.runs.is_some_and(|runs| runs.last.is_none_or(|run| run.result.is_some()))
+    }
+
+    /// Returns the first time of the schedule that has not been handled.
+    pub fn next_run(&self) -> Option<Time> {
+        self.spec.schedule.as_ref()?.next(self.runs?.handled)
+    }
+
     /// Returns whether the task is a success of the current run of this job.
     pub fn is_completed_by(&self, task: &Task) -> bool {
         self.spec.mode.is_job()

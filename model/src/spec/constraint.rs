@@ -1,4 +1,5 @@
-//! Placement constraints, as in Docker: `node.labels.zone==a`, `node.role!=manager`.
+//! Placement constraints, as in Docker: `node.labels.zone==a`, `node.role!=manager`; and on the
+//! services that a node runs: `service==db`.
 
 use std::{fmt, str::FromStr};
 
@@ -24,6 +25,7 @@ pub(crate) enum Key {
     Arch,
     Label(String),
     EngineLabel(String),
+    Service,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +34,24 @@ pub(crate) enum Comparison {
     NotEqual,
 }
 
+/// How a task is placed relative to those of another service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Affinity {
+    /// `service==NAME`
+    Beside,
+    /// `service!=NAME`
+    Apart,
+}
+
 impl Constraint {
+    pub(crate) fn affinity(&self) -> Option<(Affinity, &str)> {
+        let affinity = match self.equal {
+            Comparison::Equal => Affinity::Beside,
+            Comparison::NotEqual => Affinity::Apart,
+        };
+        (self.key == Key::Service).then_some((affinity, &self.value))
+    }
+
     /// Returns whether the condition concerns a label of the daemon.
     pub(crate) fn is_on_engine_label(&self) -> bool {
         matches!(self.key, Key::EngineLabel(_))
@@ -73,12 +92,13 @@ impl FromStr for Constraint {
             "node.role" => Key::Role,
             "node.platform.os" => Key::Os,
             "node.platform.arch" => Key::Arch,
+            "service" => Key::Service,
             _ => match (label("node.labels."), label("engine.labels.")) {
                 (Some(label), _) => Key::Label(label),
                 (None, Some(label)) => Key::EngineLabel(label),
                 (None, None) => {
                     return Err(invalid(
-                        "unknown key: must be node.id, node.hostname, node.ip, node.role, \
+                        "unknown key: must be service, node.id, node.hostname, node.ip, node.role, \
                          node.platform.os, node.platform.arch, node.labels.KEY or engine.labels.KEY",
                     ));
                 }
@@ -97,6 +117,7 @@ impl fmt::Display for Constraint {
             Key::Role => f.write_str("node.role"),
             Key::Os => f.write_str("node.platform.os"),
             Key::Arch => f.write_str("node.platform.arch"),
+            Key::Service => f.write_str("service"),
             Key::Label(label) => write!(f, "node.labels.{label}"),
             Key::EngineLabel(label) => write!(f, "engine.labels.{label}"),
         }?;

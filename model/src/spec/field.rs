@@ -154,6 +154,8 @@ fields! {
     RestartWindow: Setting("restart-window"),
     RestartMaxAttempts: Setting("restart-max-attempts"),
     Constraint: Phrase("constraint"),
+    Schedule: Phrase("schedule"),
+    TimeZone: Phrase("time zone"),
     PlacementPref: Setting("placement-pref"),
     RegistryAuth: Setting("with-registry-auth"),
     UpdateOrder: Setting("update-order"),

@@ -4,6 +4,7 @@ pub(crate) mod bound;
 mod cgroup;
 pub(crate) mod constraint;
 mod container;
+mod cron;
 mod field;
 mod health;
 mod image;
@@ -25,6 +26,7 @@ mod protocol;
 mod publish;
 mod restart;
 mod run;
+mod schedule;
 pub(crate) mod secret;
 mod security;
 mod service;
@@ -32,7 +34,7 @@ mod unused_log;
 mod update;
 
 pub use cgroup::{CgroupOptions, Limits, cpu_list};
-pub use constraint::Constraint;
+pub use constraint::{Affinity, Constraint};
 pub use container::{ContainerSpec, HOSTNAME_MAX, STOP_GRACE};
 pub use field::Field;
 pub use health::{Health, HealthTest};
@@ -57,6 +59,7 @@ pub use protocol::{InvalidWord, Protocol};
 pub use publish::check_port_count;
 pub use restart::Restart;
 pub use run::{EndpointSpec, Link, NetworkMode, PublishSpec, RunSpec};
+pub use schedule::Schedule;
 pub use security::{APPARMOR_OF_DOCKER, APPARMOR_UNCONFINED};
 pub use service::{
     EndpointMode, Mode, NetworkUse, Placement, RESTART_DELAY, Reservations, RestartCondition,

@@ -133,6 +133,13 @@ pub struct Placement {
     pub spread: Vec<String>,
 }
 
+impl Placement {
+    /// Returns the constraints on other services, with their names as written.
+    pub fn affinities(&self) -> impl Iterator<Item = (super::Affinity, &str)> {
+        self.constraints.iter().filter_map(Constraint::affinity)
+    }
+}
+
 /// Resources that the scheduler sets aside for a task.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reservations {
@@ -152,6 +159,9 @@ pub struct ServiceSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub registry_auth: Option<super::RegistryAuth>,
     pub mode: Mode,
+    /// The times at which a job runs; `None`: when it is created or changed.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub schedule: Option<super::Schedule>,
     pub networks: Vec<NetworkUse>,
     pub endpoint_mode: EndpointMode,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -191,6 +201,7 @@ impl ServiceSpec {
             container,
             registry_auth: None,
             mode: Mode::Replicated { replicas },
+            schedule: None,
             networks: Vec::new(),
             endpoint_mode: EndpointMode::Vip,
             ports: Vec::new(),
@@ -228,6 +239,7 @@ impl ServiceSpec {
             labels: _,
             registry_auth: _,
             mode: _,
+            schedule: _,
             endpoint_mode: _,
             drain_timeout: _,
             named_ports: _,
@@ -291,10 +303,23 @@ impl ServiceSpec {
         self.unused_log.check()?;
         self.restart.check()?;
         self.check_updates()?;
+        self.check_schedule()?;
+        self.placement
+            .affinities()
+            .try_for_each(|(_, name)| check_name(Field::Constraint, name))?;
         check_delay(Field::DrainTimeout, self.drain_timeout.unwrap_or_default())?;
         check_ports(&self.ports, self.container.host_network)?;
         named_port::check_named_ports(&self.named_ports, self.container.host_network)?;
         self.check_networks()
+    }
+
+    fn check_schedule(&self) -> Result<(), Invalid> {
+        let Some(schedule) = &self.schedule else { return Ok(()) };
+        if !self.mode.is_job() {
+            return Err(Invalid::new(Field::Schedule, &schedule.cron, "only a job can have one")
+                .hint("create the service with the mode replicated-job or global-job"));
+        }
+        schedule.check()
     }
 
     fn check_updates(&self) -> Result<(), Invalid> {

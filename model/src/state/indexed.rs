@@ -30,6 +30,8 @@ pub(super) enum Referent {
     Name(u64),
     /// Services with published ports, and the ingress networks.
     Ingress,
+    /// Services with constraints on services.
+    Affinity,
     /// Draining tasks that nodes may still send new connections to.
     Withdrawal,
 }
@@ -91,7 +93,8 @@ impl Refers for Service {
         let ingress = self.spec.ports.first().map(|_| Referent::Ingress);
         let aliases = self.spec.networks.iter().flat_map(|usage| &usage.aliases);
         let names = aliases.chain([&self.spec.name]).map(|name| Referent::name(name));
-        vips.chain(networks).chain(ingress).chain(names).collect()
+        let affinity = self.spec.placement.affinities().next().map(|_| Referent::Affinity);
+        vips.chain(networks).chain(ingress).chain(affinity).chain(names).collect()
     }
 }
 

@@ -16,6 +16,8 @@ const ADDRESSES_OUTSIDE_RANGE: Level = 1;
 const ROOT_ROTATION: Level = 1;
 /// Level that allows constraints on the labels of daemons.
 const ENGINE_LABELS: Level = 2;
+/// Level that allows constraints on services.
+const AFFINITY: Level = 2;
 /// Level that allows networks with plugins.
 const PLUGINS: Level = 2;
 /// Level that allows devices.
@@ -85,7 +87,11 @@ impl State {
     }
 
     fn needs(&self, proposal: &Proposal) -> Option<(Level, String)> {
-        if proposal.commands.iter().any(places_by_engine_label) {
+        let constraints = || proposal.commands.iter().flat_map(constraints);
+        if constraints().any(|it| it.affinity().is_some()) {
+            return Some((AFFINITY, "a constraint on a service".to_owned()));
+        }
+        if constraints().any(Constraint::is_on_engine_label) {
             return Some((ENGINE_LABELS, "a constraint on engine.labels".to_owned()));
         }
         if proposal.commands.iter().any(|it| matches!(it, Command::CreatePluginNetwork { .. })) {
@@ -175,12 +181,12 @@ impl State {
 }
 
 /// Constraints are stored as text, so the schema does not show which keys they use.
-fn places_by_engine_label(command: &Command) -> bool {
+fn constraints(command: &Command) -> &[Constraint] {
     let (Command::CreateService { spec, .. } | Command::UpdateService { spec, .. }) = command
     else {
-        return false;
+        return &[];
     };
-    spec.placement.constraints.iter().any(Constraint::is_on_engine_label)
+    &spec.placement.constraints
 }
 
 /// Nodes of earlier releases would drop the packets that come from its private address.

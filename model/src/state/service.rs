@@ -2,11 +2,11 @@
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
-use super::{State, expect_version, not_found};
+use super::{State, expect_version, not_found, runs};
 use crate::{
     command::{Applied, UpdateKind},
     id::{NetworkId, ServiceId},
-    object::{Meta, Service, Task, UpdateState, UpdateStatus},
+    object::{JobRuns, Meta, Service, Task, UpdateState, UpdateStatus},
     rejected::Rejected,
     spec::{EndpointMode, Field, Invalid, ServiceSpec},
     task_state::Desired,
@@ -35,8 +35,15 @@ impl State {
             spec_version: 1,
             vips: vips.clone(),
             update: None,
+            runs: spec.schedule.as_ref().map(|_| JobRuns {
+                handled: self.now,
+                last: None,
+                skipped: None,
+            }),
+            rebalance: BTreeMap::new(),
         };
         self.services.insert_mut(id, Arc::new(service));
+        self.check_affinity(id)?;
         Ok(Applied::of(id))
     }
 
@@ -61,8 +68,11 @@ impl State {
         next.spec = Arc::clone(spec);
         next.vips = vips.clone();
         let replaces = !service.spec.makes_same_tasks(spec);
-        if replaces {
+        if spec.mode.is_job() {
+            runs::follow_update(&service, &mut next, kind, self.now);
+        } else if replaces {
             next.spec_version = next.meta.version;
+            next.rebalance.clear();
         }
         // Docker's client would take the old status for the result of this change.
         let is_rolled_back =
@@ -83,6 +93,7 @@ impl State {
             next.update = (!spec.mode.is_job()).then_some(status);
         }
         self.services.insert_mut(id, Arc::new(next));
+        self.check_affinity(id)?;
         self.release_vips(&service.vips, vips);
         self.drop_unused_contents();
         Ok(Applied::of(id))
@@ -94,11 +105,25 @@ impl State {
         expect: Option<u64>,
         status: &UpdateStatus,
     ) -> Result<Applied, Rejected> {
-        let service = self.service(id).ok_or_else(|| not_found("service", id))?;
-        expect_version("spec of service", &service.spec.name, expect, service.spec_version)?;
-        let mut next = Service::clone(service);
-        next.update = Some(status.clone());
+        self.edit_service(id, |service| {
+            expect_version("spec of service", &service.spec.name, expect, service.spec_version)?;
+            service.update = Some(status.clone());
+            if status.completed.is_some() {
+                service.rebalance.clear();
+            }
+            Ok(())
+        })
+    }
+
+    /// Changes a service that must exist. `change` sees its new version.
+    pub(super) fn edit_service(
+        &mut self,
+        id: ServiceId,
+        change: impl FnOnce(&mut Service) -> Result<(), Rejected>,
+    ) -> Result<Applied, Rejected> {
+        let mut next = Service::clone(self.service(id).ok_or_else(|| not_found("service", id))?);
         next.meta.touch(self.now);
+        change(&mut next)?;
         self.services.insert_mut(id, Arc::new(next));
         Ok(Applied::of(id))
     }

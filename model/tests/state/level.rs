@@ -72,6 +72,21 @@ fn constraint_on_engine_labels_requires_support_on_all_nodes() {
 }
 
 #[test]
+fn affinity_and_schedules_require_support_on_all_nodes() {
+    for what in ["a constraint on a service", "schedule"] {
+        let mut proposal = create(|_| {});
+        let Command::CreateService { spec, .. } = &mut proposal.commands[0] else { unreachable!() };
+        let spec = Arc::make_mut(spec);
+        match what {
+            "schedule" => spec.schedule = Some(weft_model::spec::Schedule::new("@daily", "")),
+            _ => spec.placement.constraints.push("service!=db".parse().unwrap()),
+        }
+        let refused = with("0.2.0").raise_for(&proposal).unwrap_err().to_string();
+        assert!(refused.starts_with(&format!("{what} needs Weft 0.3.0")), "{refused}");
+    }
+}
+
+#[test]
 fn new_fields_in_a_node_description_require_no_level() {
     let state = with("0.1.0");
     let description =

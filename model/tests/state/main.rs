@@ -7,5 +7,6 @@ mod level;
 mod local;
 mod point_to_point;
 mod root;
+mod schedule;
 mod support;
 mod tunnel;

@@ -74,6 +74,8 @@ pub(super) fn path(field: &Field) -> String {
         F::RestartWindow => "spec.restart.window",
         F::RestartMaxAttempts => "spec.restart.max_attempts",
         F::Constraint => "spec.placement.constraints",
+        F::Schedule => "spec.schedule.cron",
+        F::TimeZone => "spec.schedule.time_zone",
         F::PlacementPref => "spec.placement.preferences",
         F::UpdateOrder => "spec.update.order",
         F::UpdateFailureAction => "spec.update.failure_action",

@@ -13,7 +13,7 @@ use weft_model::{
 
 pub use super::update::parallelism;
 use super::update::{ROLLBACK, UPDATE, update, update_of, update_status};
-use super::{container, network, port, seen, unused_log, value};
+use super::{container, network, port, schedule, seen, unused_log, value};
 use crate::v1;
 
 /// Name of the node's own network.
@@ -28,6 +28,7 @@ pub fn spec(spec: &ServiceSpec) -> v1::ServiceSpec {
         labels,
         container,
         mode,
+        schedule,
         networks,
         endpoint_mode,
         ports,
@@ -53,6 +54,7 @@ pub fn spec(spec: &ServiceSpec) -> v1::ServiceSpec {
         container: Some(unused_log::with(container::spec(container), unused_log)),
         registry_credentials: None,
         mode: Some(self::mode(*mode)),
+        schedule: schedule.clone().map(schedule::spec),
         networks: match container.host_network {
             true => vec![host],
             false => networks.iter().map(usage).collect(),
@@ -98,6 +100,7 @@ pub fn spec_of<E: From<Invalid>>(
         labels,
         container,
         mode,
+        schedule,
         networks: attachments,
         endpoint_mode,
         ports,
@@ -133,6 +136,7 @@ pub fn spec_of<E: From<Invalid>>(
         registry_auth: super::pin::auth_of(wire),
         container,
         mode: mode_of(mode.as_ref()),
+        schedule: schedule.as_ref().map(schedule::spec_of),
         networks,
         endpoint_mode: endpoint_mode_of(*endpoint_mode)?,
         ports: ports.iter().map(port::spec_of).collect::<Result<_, _>>()?,
@@ -314,6 +318,8 @@ pub fn service(state: &State, service: &Service) -> v1::Service {
         running_tasks: u32::try_from(running).unwrap_or(u32::MAX),
         desired_tasks: u32::try_from(desired).unwrap_or(u32::MAX),
         completed_tasks: u32::try_from(completed).unwrap_or(u32::MAX),
+        runs: schedule::runs(service),
+        rebalancing: !service.rebalance.is_empty(),
         spec_version: service.spec_version,
         stuck: None,
         warnings: port::conflicts(&service.spec.ports, state.nodes().map(|node| &**node)),

@@ -70,6 +70,7 @@ mod run_files;
 mod run_inside;
 mod run_options;
 mod run_ports;
+mod scheduling;
 mod secrets;
 mod services;
 mod stacks;

@@ -27,6 +27,8 @@ pub enum Goal {
     Converge,
     /// Tasks of the previous spec are running.
     Rollback,
+    /// The run of a job is complete, even if the job has a schedule.
+    Run,
 }
 
 /// The service after the write that is waited for.
@@ -55,6 +57,11 @@ impl Target {
 
     pub(super) fn is_unchanged(&self) -> bool {
         self.is_unchanged
+    }
+
+    /// Returns the service if the write starts no tasks, because they follow a schedule.
+    pub(super) fn scheduled(&self) -> Option<&v1::Service> {
+        (self.service.runs.is_some() && self.goal != Goal::Run).then_some(&self.service)
     }
 
     pub fn id(&self) -> &str {

@@ -435,6 +435,12 @@ serve!(ServiceService, fake, {
         let state = fake.write(&request.request_id)?;
         RollbackServiceResponse { service: state.services.first().cloned() }
     }
+    fn run(request: RunServiceRequest) -> RunServiceResponse {
+        unimplemented()?
+    }
+    fn rebalance(request: RebalanceServiceRequest) -> RebalanceServiceResponse {
+        unimplemented()?
+    }
     fn remove(request: RemoveServiceRequest) -> RemoveServiceResponse {
         drop(fake.write(&request.request_id)?);
         RemoveServiceResponse::default()

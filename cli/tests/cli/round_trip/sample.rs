@@ -64,6 +64,7 @@ pub const SERVICE_FLAGS: [&str; 2] = [
     --rollback-parallelism=5 --rollback-delay=6s --rollback-monitor=7s
     --rollback-max-failure-ratio=0.5 --rollback-order=start-first --rollback-failure-action=continue",
     "--name=job --mode=replicated-job --replicas=5 --max-concurrent=2
+    --schedule=@daily --time-zone=Europe/Berlin
     --mount=src=cache,dst=/cache,volume-nocopy --mount=type=tmpfs,dst=/tmp,ro",
 ];
 
@@ -146,6 +147,8 @@ services:
     tmpfs: ['/tmp:ro']
     x-weft-max-concurrent: 2
     deploy: {mode: replicated-job, replicas: 5}
+    x-weft-time-zone: Europe/Berlin
+    x-weft-schedule: '@daily'
 networks: {back: {external: true}}
 volumes:
   data: {driver: acme, driver_opts: {o: 1}, labels: {l: 2}, x-weft-scope: node}
@@ -319,6 +322,7 @@ pub fn services() -> [v1::ServiceSpec; 2] {
         registry_credentials: Some(credentials),
         mode: mode(service_mode::Mode::Replicated(service_mode::Replicated { replicas: 3 })),
         networks: vec![v1::NetworkAttachmentSpec { network: "back".into(), aliases: list("www") }],
+        schedule: None,
         endpoint_mode: v1::EndpointMode::Dnsrr.into(),
         ports: ports(),
         drain_timeout: seconds(7),
@@ -346,7 +350,17 @@ pub fn services() -> [v1::ServiceSpec; 2] {
     };
     let job = service_mode::ReplicatedJob { total_completions: 5, max_concurrent: 2 };
     let mode = mode(service_mode::Mode::ReplicatedJob(job));
-    [first, v1::ServiceSpec { name: "job".into(), container: second, mode, ..Default::default() }]
+    let schedule = Some(v1::Schedule { cron: "@daily".into(), time_zone: "Europe/Berlin".into() });
+    [
+        first,
+        v1::ServiceSpec {
+            name: "job".into(),
+            container: second,
+            mode,
+            schedule,
+            ..Default::default()
+        },
+    ]
 }
 
 fn ports() -> Vec<v1::ServicePort> {

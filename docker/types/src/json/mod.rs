@@ -22,6 +22,7 @@ pub mod pretty;
 pub mod process;
 pub mod registry;
 pub mod rollout;
+pub mod schedule;
 pub mod secret;
 pub mod service;
 pub mod service_spec;

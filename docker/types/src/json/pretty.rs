@@ -13,6 +13,7 @@ use super::{
     node::{Node, capitalize},
     port,
     rollout::{failure_action, order},
+    schedule::Runs,
     service::{mode, replicas},
     service_spec::endpoint_mode,
     task_spec::condition,
@@ -33,6 +34,14 @@ pub fn service(service: &v1::Service) -> String {
     page.line("Service Mode:", capitalize(mode(&spec)));
     if let Some(replicas) = replicas(&spec) {
         page.line(" Replicas:", replicas);
+    }
+    if let Some(v1::Schedule { cron, time_zone }) = &spec.schedule {
+        page.line(" Schedule:", format!("{cron} ({time_zone})"));
+    }
+    if let Some(runs) = Runs::local(service) {
+        page.text(" Next Run:", &runs.next);
+        page.line(" Last Run:", runs.last_text());
+        page.text(" Skipped:", &runs.skipped_text().unwrap_or_default());
     }
     if let Some(status) = service.update_status.as_ref().filter(|it| !it.state.is_empty()) {
         page.push("UpdateStatus:");

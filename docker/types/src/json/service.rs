@@ -6,6 +6,7 @@ use super::{
     Trunc, label_text,
     meta::{Meta, Version, View},
     port::{self, PortConfig},
+    schedule::{Runs, is_between_runs},
     service_spec::{EndpointSpec, ServiceSpec},
 };
 use crate::{
@@ -24,6 +25,7 @@ objects! {
         "UpdateStatus" update_status: Option<UpdateStatus> [omitempty ignored],
         "ServiceStatus" status: Option<ServiceStatus> [omitempty ignored],
         "JobStatus" job_status: Option<JobStatus> [omitempty ignored],
+        "Runs" runs: Option<Runs> [omitempty ignored],
         "Warnings" warnings: Vec<String> [omitempty ignored],
         "Stuck" stuck: Option<Stuck> [omitempty ignored],
     }
@@ -81,6 +83,8 @@ impl Service {
             spec_version,
             warnings,
             stuck,
+            runs,
+            rebalancing: _,
             defaults: _,
             notices: _,
         } = service.clone();
@@ -110,6 +114,7 @@ impl Service {
             }),
             job_status: is_job(&spec)
                 .then_some(JobStatus { iteration: Version { index: spec_version } }),
+            runs: runs.as_ref().map(Runs::new),
             warnings,
             stuck: stuck.map(|it| Stuck { since: None, next_retry: None, ..Stuck::new(it) }),
         }
@@ -188,6 +193,7 @@ pub fn replicas_text(service: &v1::Service, spec: &v1::ServiceSpec) -> String {
     if is_job(spec) {
         let completed = service.completed_tasks;
         let due = wanted.saturating_sub(completed).min(max_concurrent(spec).unwrap_or(wanted));
+        let due = if is_between_runs(service) { 0 } else { due };
         format!("{running}/{due} ({completed}/{wanted} completed)")
     } else if most == 0 {
         format!("{running}/{wanted}")

@@ -10,6 +10,7 @@ use super::{
     meta::{View, nanoseconds},
     port::PortConfig,
     rollout::UpdateConfig,
+    schedule::Schedule,
     task_spec::{NetworkAttachment, TaskSpec},
 };
 use crate::{object::Labels, objects, report::Report};
@@ -20,6 +21,7 @@ objects! {
         "Labels" labels: Labels,
         "TaskTemplate" template: TaskSpec,
         "Mode" mode: ServiceMode,
+        "Schedule" schedule: Option<Schedule> [omitempty unsupported],
         "EndpointSpec" endpoint: EndpointSpec,
         "UpdateConfig" update: Option<UpdateConfig> [omitempty],
         "RollbackConfig" rollback: Option<UpdateConfig> [omitempty],
@@ -69,6 +71,7 @@ impl ServiceSpec {
             name,
             labels,
             mode,
+            schedule,
             update,
             rollback,
             // These are in the `TaskSpec`.
@@ -91,6 +94,7 @@ impl ServiceSpec {
             labels: labels.clone(),
             template: TaskSpec::new(spec, view),
             mode: ServiceMode::new(mode.and_then(|mode| mode.mode)),
+            schedule: schedule.clone().and_then(|it| view.own(Schedule::new(it))),
             endpoint: EndpointSpec::new(spec, view),
             update: update.map(UpdateConfig::new),
             rollback: rollback.map(UpdateConfig::new),
@@ -101,7 +105,17 @@ impl ServiceSpec {
     /// Replaces all settings of `spec` that Docker has; those that only Weft has stay. Returns
     /// whether the client wants new tasks in any case.
     pub fn apply(self, spec: &mut v1::ServiceSpec, report: &mut Report) -> bool {
-        let Self { name, labels, template, mode, endpoint, update, rollback, networks } = self;
+        let Self {
+            name,
+            labels,
+            template,
+            mode,
+            endpoint,
+            update,
+            rollback,
+            networks,
+            schedule: _,
+        } = self;
         if !name.is_empty() {
             spec.name = name;
         }

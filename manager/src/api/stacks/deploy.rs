@@ -64,6 +64,9 @@ impl Draft {
             if let Some(service) = change.id.parse().ok().and_then(|id| self.state.service(id)) {
                 change.notices = notices::of_service(&self.state, service);
                 change.notices.extend(weft_manager_controller::plain::notice(&self.state, service));
+                change
+                    .notices
+                    .extend(weft_manager_controller::affinity::notices(&self.state, service));
                 let ports = &service.spec.ports;
                 change.notices.extend(convert::port::passed_firewalls(&self.state, ports));
             }
@@ -193,7 +196,8 @@ impl Draft {
             }
             change.fields = plan::changes(&self.state, &present.spec, spec);
             change.undone = by_hand::undone(&self.state, &present.spec, spec, &change.fields);
-            if !spec.makes_same_tasks(&present.spec) {
+            let is_scheduled = spec.schedule.is_some() || present.spec.schedule.is_some();
+            if !is_scheduled && !spec.makes_same_tasks(&present.spec) {
                 change.note = "replaces its tasks".to_owned();
             }
         }
@@ -222,7 +226,9 @@ fn replacement(present: &Service, mut spec: v1::ServiceSpec) -> v1::UpdateServic
     if let Some(container) = spec.container.as_mut().filter(|new| new.image_pin.is_none()) {
         container.image_pin = convert::container::spec(&present.spec.container).image_pin;
     }
-    let update_mask = Some(FieldMask { paths: vec!["*".to_owned()] });
+    // `*` alone would keep these settings when their keys are removed from the file.
+    let paths = ["*", "named_ports", "prefer_near", "schedule"];
+    let update_mask = Some(FieldMask { paths: paths.map(str::to_owned).into() });
     v1::UpdateServiceRequest { spec: Some(spec), update_mask, ..Default::default() }
 }
 

@@ -44,6 +44,9 @@ fn without_start_order(service: &Service) -> Option<Command> {
 }
 
 fn obstacle(state: &State, service: &Service) -> Option<v1::Stuck> {
+    if service.is_between_runs() {
+        return None;
+    }
     if service.spec.mode.replicas().is_none() && state.tasks_of(service.id).next().is_none() {
         let hint = "check its constraints against weft node inspect NODE".to_owned();
         return Some(v1::Stuck {

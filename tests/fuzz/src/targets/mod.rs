@@ -12,6 +12,7 @@ mod image;
 mod kernel;
 mod lab;
 mod node;
+mod schedule;
 pub mod state;
 mod wire;
 
@@ -42,6 +43,7 @@ pub const ALL: &[(&str, Target)] = &[
     ("raft_pieces", cluster::raft_pieces),
     ("session", cluster::session),
     ("specs", cluster::specs),
+    ("schedule", schedule::times),
     ("certificates", cluster::certificates),
     ("tokens", cluster::tokens),
     ("state", state::log),

@@ -105,6 +105,9 @@ prints '*"Port": 2380*"PreferNear": "node"*' "$WEFT" service inspect far
 prints '*"weft.scope": "node"*"rexray"*"size": "20"*' docker service inspect far
 gives 125 '*rexray*plugin not found*' docker run --mount src=far,dst=/far,volume-driver=rexray "$IMAGE"
 docker service rm far
+"$WEFT" service update --schedule @yearly --time-zone Asia/Tokyo job
+docker service update -d --env-add A=1 job
+prints '*@yearly (Asia/Tokyo)*-01-01 00:00 JST*' "$WEFT" service inspect --pretty job
 docker service rm job
 docker stack rm app
 prints '' docker secret ls -q

@@ -1,0 +1,83 @@
+//! Calls that start tasks without a change of the spec: a run of a job, and a rebalance.
+
+use tonic::{Code, Status};
+use weft_manager_controller::{
+    ids::IdSource,
+    rebalance::{self, Plan},
+    runs,
+    volumes::node_name,
+};
+use weft_model::{Command, State};
+use weft_proto::{
+    convert::{
+        service::service as to_wire,
+        status::{hinted, refused},
+    },
+    v1::{self, rebalance_service_response::Move},
+};
+
+use super::Api;
+use crate::{resolve, shared::named};
+
+pub(super) async fn run(
+    api: &Api,
+    request: &v1::RunServiceRequest,
+) -> Result<v1::RunServiceResponse, Status> {
+    let choice = |state: &State, _: &mut dyn IdSource| {
+        let job = resolve::service(state, &request.service)?;
+        let (name, mode) = (&job.spec.name, job.spec.mode);
+        let (message, hint) = match runs::busy_task(state, &job) {
+            Some(task) if mode.is_job() => (
+                format!("{} of the last run has not ended", task.name()),
+                format!("to stop it and start again: weft service update --force {name}"),
+            ),
+            None if mode.is_job() && mode.replicas() == Some(0) => {
+                ("the job is scaled to 0".to_owned(), format!("weft service scale {name}=1"))
+            }
+            Some(_) | None => return Ok(Command::RunJob { id: job.id, due: None }),
+        };
+        Err(hinted(Code::FailedPrecondition, message, Some(&hint)))
+    };
+    let (id, state) = api.manager()?.decide(named(request)?, choice).await?;
+    let job = resolve::service(&state, &id)?;
+    Ok(v1::RunServiceResponse { service: Some(to_wire(&state, &job)) })
+}
+
+pub(super) async fn rebalance(
+    api: &Api,
+    request: &v1::RebalanceServiceRequest,
+) -> Result<v1::RebalanceServiceResponse, Status> {
+    let manager = api.manager()?;
+    let choice = |state: &State| {
+        let service = resolve::service(state, &request.service)?;
+        let plan = rebalance::plan(state, &service).map_err(|error| refused(&error))?;
+        let answer = describe(state, &plan);
+        // A paused rebalance has to be ended even if nothing is left to move.
+        let is_news = service.is_paused()
+            || (service.update_in_progress().is_none() && !plan.moves.is_empty());
+        let command = Command::Rebalance { id: service.id, moves: plan.moves };
+        Ok::<_, Status>((Vec::from_iter(is_news.then_some(command)), answer))
+    };
+    let answer = match request.plan {
+        true => Some(choice(&*manager.current().await?)?.1),
+        false => manager.core.decide_all(named(request)?, |state, _| choice(state)).await?,
+    };
+    let state = manager.view();
+    let service = resolve::service(&state, &request.service)?;
+    let repeated = || describe(&state, &Plan { moves: service.rebalance.clone(), bound: 0 });
+    let answer = answer.unwrap_or_else(repeated);
+    Ok(v1::RebalanceServiceResponse { service: Some(to_wire(&state, &service)), ..answer })
+}
+
+fn describe(state: &State, plan: &Plan) -> v1::RebalanceServiceResponse {
+    let mut moves: Vec<_> =
+        plan.moves.iter().filter_map(|(task, to)| Some((state.task(*task)?, *to))).collect();
+    moves.sort_by_key(|(task, _)| task.slot);
+    let moves = moves.into_iter().map(|(task, to)| Move {
+        task_name: task.name(),
+        from_hostname: task.node.map(|node| node_name(state, node)).unwrap_or_default(),
+        to_hostname: node_name(state, to),
+    });
+    let bound_tasks = u32::try_from(plan.bound).unwrap_or(u32::MAX);
+    v1::RebalanceServiceResponse { service: None, moves: moves.collect(), bound_tasks }
+}
