@@ -29,6 +29,7 @@ use weft_proto::{
         service_service_client::ServiceServiceClient, stack_service_client::StackServiceClient,
         task_container_service_client::TaskContainerServiceClient,
         task_service_client::TaskServiceClient, trace_service_client::TraceServiceClient,
+        volume_move_service_client::VolumeMoveServiceClient,
         volume_service_client::VolumeServiceClient, watch_service_client::WatchServiceClient,
     },
 };
@@ -150,6 +151,7 @@ stubs! {
     local_faults -> LocalFaultServiceClient;
     /// Bindings of volumes to nodes.
     bindings -> BindingServiceClient;
+    moves -> VolumeMoveServiceClient;
     tasks -> TaskServiceClient;
     /// Containers of tasks, on any node.
     task_containers -> TaskContainerServiceClient;

@@ -46,7 +46,8 @@ use weft_proto::v1::{
     plugin_service_server::PluginServiceServer,
     port_forward_service_server::PortForwardServiceServer,
     recovery_service_server::RecoveryServiceServer, runtime_service_server::RuntimeServiceServer,
-    trace_service_server::TraceServiceServer, volume_service_server::VolumeServiceServer,
+    trace_service_server::TraceServiceServer, volume_peer_service_server::VolumePeerServiceServer,
+    volume_service_server::VolumeServiceServer,
 };
 use weft_worker::api::{
     AgentApi, AttachmentApi, ContainerApi, EventApi, GatewayApi, ImageApi, ImagePeerApi, LayerApi,
@@ -203,6 +204,7 @@ fn services(node: &Arc<Node>) -> (AuthorizationLayer, Routes) {
         .add_service(ImageServiceServer::new(ImageApi::new(node.worker())))
         .add_service(ContainerLayerServiceServer::new(LayerApi::new(node.worker())))
         .add_service(ImagePeerServiceServer::new(ImagePeerApi::new(node.worker())))
+        .add_service(VolumePeerServiceServer::new(Sources::from(&**node.worker())))
         .add_service(VolumeServiceServer::new(VolumeApi::new(node.worker())))
         .add_service(PluginServiceServer::new(weft_worker::api::PluginApi::new(node.worker())))
         .add_service(AttachmentServiceServer::new(AttachmentApi::new(node.worker())))

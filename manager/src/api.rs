@@ -16,6 +16,7 @@ mod image_directory;
 mod image_pins;
 pub mod join;
 mod logs;
+mod moves;
 mod networks;
 mod nodes;
 mod pages;
@@ -45,6 +46,7 @@ use weft_proto::v1::fault_service_server::FaultServiceServer;
 use weft_proto::v1::fault_sync_service_server::FaultSyncServiceServer;
 use weft_proto::v1::image_directory_service_server::ImageDirectoryServiceServer;
 use weft_proto::v1::service_image_service_server::ServiceImageServiceServer;
+use weft_proto::v1::volume_move_service_server::VolumeMoveServiceServer;
 use weft_proto::v1::{
     dispatcher_service_server::DispatcherServiceServer, join_service_server::JoinServiceServer,
     network_service_server::NetworkServiceServer, node_service_server::NodeServiceServer,
@@ -80,6 +82,7 @@ pub fn add_services(routes: Routes, slot: ManagerSlot) -> Routes {
         .add_service(FaultServiceServer::new(api.clone()))
         .add_service(FaultSyncServiceServer::new(api.clone()))
         .add_service(BindingServiceServer::new(api.clone()))
+        .add_service(VolumeMoveServiceServer::new(api.clone()))
         .add_service(ServiceServiceServer::new(api.clone()))
         .add_service(SecretServiceServer::new(api.clone()))
         .add_service(StackServiceServer::new(api.clone()))

@@ -16,6 +16,7 @@ mod paths;
 mod policy;
 mod relays;
 mod services;
+mod volume_move;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -38,10 +39,11 @@ pub use self::{
     policy::PolicyItem,
     relays::{RELAYS, RELAYS_MAX, ReachItem, RelayingItem},
     services::{ServiceGroups, ServiceItems},
+    volume_move::MoveItem,
 };
 use crate::{
     fault::FaultId,
-    id::{AttachmentId, ClusterId, NetworkId, NodeId, ServiceId, TaskId},
+    id::{AttachmentId, ClusterId, MoveId, NetworkId, NodeId, ServiceId, TaskId},
     object::{ExternalAttachment, Holder, Network, Node, NodeState, Service, Task, VolumeMark},
     root::RootsItem,
     schema::is_default,
@@ -81,6 +83,8 @@ pub enum Key {
     External(AttachmentId),
     /// A fault that concerns the node or its tasks.
     Fault(FaultId),
+    /// A move of volumes from or to the node.
+    Move(MoveId),
 }
 
 /// An object that a node needs to know.
@@ -99,6 +103,7 @@ pub enum Item {
     #[serde(rename = "Foreign")]
     External(Arc<ExternalAttachment>),
     Fault(Arc<FaultItem>),
+    Move(Arc<MoveItem>),
 }
 
 /// Settings shared by all nodes.
@@ -402,6 +407,7 @@ impl State {
             self.add_peers(peers, &mut items);
             self.add_ingress(own, &mut items);
             self.add_faults(node, &mut items);
+            self.add_moves(node, &mut items);
             // A task stays assigned until it is deleted from the state, so that its logs can be
             // read.
             for task in self.tasks_on(node) {

@@ -16,12 +16,13 @@ pub use crate::request::{Digest, Named};
 use crate::{
     fault::{FaultId, FaultSpec},
     id::{
-        AttachmentId, ContainerId, NetworkId, NodeId, PointToPointId, SecretId, ServiceId, TaskId,
+        AttachmentId, ContainerId, MoveId, NetworkId, NodeId, PointToPointId, SecretId, ServiceId,
+        TaskId,
     },
     object::{
         Allocation, ClientCertificate, Cluster, ClusterSpec, DeviceAccess, ExtraToken, LastRun,
-        NodeDescription, NodeState, PendingReason, PortBinding, Release, Secret, Slot, Subnet,
-        UpdateStatus, VolumeMark, Wanted,
+        MoveProgress, MoveSpec, MoveStage, NodeDescription, NodeState, PendingReason, PortBinding,
+        Release, Secret, Slot, Subnet, UpdateStatus, VolumeMark, Wanted,
     },
     point_to_point::PointToPointEnd,
     rejected::Rejected,
@@ -365,6 +366,26 @@ pub enum Command {
         name: String,
         /// Nodes whose copies of the volume are given up.
         forget: BTreeSet<NodeId>,
+    },
+    StartMove {
+        id: MoveId,
+        spec: MoveSpec,
+    },
+    /// Takes a move to its next stage. `Switched` also binds its volumes to the target.
+    AdvanceMove {
+        id: MoveId,
+        stage: MoveStage,
+    },
+    NoteMove {
+        id: MoveId,
+        progress: MoveProgress,
+    },
+    FailMove {
+        id: MoveId,
+        error: String,
+    },
+    ForgetMove {
+        id: MoveId,
     },
     /// Creates a task for a slot of a service, from the current service spec.
     CreateTask {

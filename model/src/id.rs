@@ -90,6 +90,10 @@ macro_rules! id {
     };
 }
 
+id!(
+    /// ID of a move of volumes.
+    MoveId
+);
 id!(ClusterId);
 id!(
     /// ID of a node, also contained in its certificate. Never reused.

@@ -12,6 +12,7 @@ mod plugin;
 mod runs;
 mod service;
 mod volume;
+mod volume_move;
 
 use serde::{Deserialize, Serialize};
 
@@ -27,6 +28,7 @@ pub use plugin::{Allocation, DriverState, NodePlugin, PluginPool, PluginResource
 pub use runs::{JobResult, JobRun, JobRuns, SkipReason};
 pub use service::{Cause, Drain, Service, Slot, Task, TaskStatus, UpdateState, UpdateStatus};
 pub use volume::{NodeVolumes, VolumeBinding, VolumeMark, VolumeStage};
+pub use volume_move::{MoveProgress, MoveSpec, MoveStage, VolumeMove, check_room};
 
 use crate::time::Time;
 pub use crate::{

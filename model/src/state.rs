@@ -34,6 +34,7 @@ mod service;
 mod task;
 mod tunnel;
 mod volume;
+mod volume_move;
 
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc, time::Duration};
 
@@ -49,10 +50,10 @@ use self::indexed::{Indexed, Referent};
 use crate::{
     command::{Applied, Command, Digest, Named, Outcome, Proposal},
     fault::{Fault, FaultId},
-    id::{AttachmentId, ContainerId, NodeId, PointToPointId, RequestId, SecretId},
+    id::{AttachmentId, ContainerId, MoveId, NodeId, PointToPointId, RequestId, SecretId},
     object::{
         Attachment, ClientCertificate, Cluster, Container, ExternalAttachment, Network, Node,
-        Release, RemovedNode, Service, Task, VolumeBinding,
+        Release, RemovedNode, Service, Task, VolumeBinding, VolumeMove,
     },
     point_to_point::PointToPointLink,
     rejected::Rejected,
@@ -97,6 +98,8 @@ pub struct State {
     /// The nodes whose copy of a volume attracts no tasks.
     #[serde(default, skip_serializing_if = "is_default")]
     forgotten: Map<String, BTreeSet<NodeId>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    moves: Map<MoveId, VolumeMove>,
     #[serde(default, skip_serializing_if = "is_default")]
     releases: Arc<BTreeSet<Release>>,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -170,7 +173,10 @@ impl State {
             Command::RotateToken { role, secret } => self.rotate_token(*role, *secret),
             Command::MintToken { token } => self.mint_token(token),
             Command::AddNode { node, secret } => self.add_node(node, *secret),
-            Command::UpdateNode { id, expect, spec } => self.update_node(*id, *expect, spec),
+            Command::UpdateNode { id, expect, spec } => {
+                self.retry_moves_from(*id);
+                self.update_node(*id, *expect, spec)
+            }
             Command::DescribeNode { id, description, raft_incarnation } => {
                 self.describe_node(*id, description, raft_incarnation.as_deref())
             }
@@ -223,6 +229,11 @@ impl State {
                 self.bind_volume(name, *node, *mark, markers)
             }
             Command::UnbindVolume { name, forget } => Ok(self.unbind_volume(name, forget)),
+            Command::StartMove { id, spec } => self.start_move(*id, spec),
+            Command::AdvanceMove { id, stage } => self.advance_move(*id, *stage),
+            Command::NoteMove { id, progress } => self.note_move(*id, *progress),
+            Command::FailMove { id, error } => self.fail_move(*id, error),
+            Command::ForgetMove { id } => self.forget_move(*id),
             Command::CreateTask {
                 id,
                 service,

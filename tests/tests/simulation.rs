@@ -55,7 +55,7 @@ const MUST_HAPPEN: [&str; 33] = [
 ];
 
 /// The same for the simulation of the controllers, with the cases that its invariants distinguish.
-const MUST_ROLL_OUT: [&str; 16] = [
+const MUST_ROLL_OUT: [&str; 20] = [
     "good release",
     "bad release",
     "rollback",
@@ -71,6 +71,10 @@ const MUST_ROLL_OUT: [&str; 16] = [
     "handover",
     "bad handover",
     "eviction",
+    "switched",
+    "drained volume",
+    "early failure",
+    "late failure",
     "removal",
 ];
 

@@ -96,6 +96,23 @@ pub fn cluster_changed(before: &State, after: &State) {
             publish_in(SWARM, "volume", action, binding.name.clone(), &attributes);
         }
     }
+    for Pair { old, new } in before.changed_moves(after) {
+        let Some(new) = new.filter(|new| old.is_none_or(|old| old.stage != new.stage)) else {
+            continue;
+        };
+        let [from, to] = [new.spec.source, new.spec.target]
+            .map(|id| after.node(id).map_or("", |node| &node.description.hostname));
+        for name in new.spec.volumes.keys() {
+            let mut attributes = vec![
+                ("name", name.as_str()),
+                ("from", from),
+                ("to", to),
+                ("state", new.stage.word()),
+            ];
+            attributes.extend((!new.error.is_empty()).then_some(("error", new.error.as_str())));
+            publish_in(SWARM, "volume", "move", name.clone(), &attributes);
+        }
+    }
     for Pair { old, new } in before.changed_faults(after) {
         let (action, fault) = match (old, new) {
             (None, Some(new)) => ("create", new),

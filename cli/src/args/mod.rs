@@ -31,6 +31,7 @@ pub mod target;
 pub mod trace;
 pub mod unsupported;
 pub mod volume;
+pub mod volume_move;
 
 use std::path::PathBuf;
 

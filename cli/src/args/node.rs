@@ -23,6 +23,8 @@ pub enum NodeCommand {
     Links(NodeLinksArgs),
     /// Update a node
     Update(NodeUpdateArgs),
+    /// Move all tasks and bound volumes off a node, and wait until it is empty
+    Drain(super::volume_move::NodeDrainArgs),
     /// Promote one or more nodes to manager in the cluster
     Promote(NodeNames),
     /// Demote one or more nodes from manager in the cluster

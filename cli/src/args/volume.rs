@@ -23,6 +23,10 @@ pub enum VolumeCommand {
     Bind(VolumeBindArgs),
     /// Let the tasks that mount a volume start without its data, on any node
     Forget(VolumeForgetArgs),
+    /// Move a volume and its tasks to another node, copying the data while they run
+    Move(super::volume_move::VolumeMoveArgs),
+    /// List the current and recent moves of volumes
+    Moves(ListArgs),
 }
 
 #[derive(Debug, Args)]

@@ -56,6 +56,7 @@ pub mod stats;
 pub mod terminal;
 pub mod trace;
 pub mod volume;
+mod volume_move;
 
 use std::{future::Future, io::Write};
 

@@ -46,6 +46,10 @@ pub async fn run(client: &Client, command: NodeCommand, context: &mut Context<'_
             }
             context.line(&name)
         }
+        NodeCommand::Drain(args) => {
+            let node = get_node(client, &args.node).await?;
+            super::volume_move::drain(client, node, &args, context).await
+        }
         NodeCommand::Promote(args) => {
             let change = (v1::Role::Manager, "promoted to a manager in the cluster");
             change_role(client, "node promote", &args.nodes, change, context).await?;

@@ -26,6 +26,8 @@ pub const EXAMPLES: &[(&[&str], &str)] = &[
     (&["cluster leave"], "weft cluster leave"),
     (&["node links"], "weft node links\nweft node links --filter path=relay n2"),
     (&["node ls"], "weft node ls\nweft node ls --filter role=manager"),
+    (&["node drain"], "weft node drain --plan n2\nweft node drain n2"),
+    (&["volume move"], "weft volume move data n3\nweft volume move --cancel data"),
     (
         &["node update"],
         "weft node update --availability drain n2\nweft node update --label-add disk=ssd n2",

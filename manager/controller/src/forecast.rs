@@ -152,23 +152,26 @@ fn pending(
     ids: &mut dyn IdSource,
 ) -> Option<PendingReason> {
     let mut draft = draft_of(state, service);
-    for task in ended {
-        draft.decide(Command::Stop { task: task.id, desired: task.desired.max(Desired::Shutdown) });
-        let Some(node) = task.node else { continue };
-        let report = TaskReport {
-            task: task.id,
-            state: TaskState::Shutdown,
-            message: String::new(),
-            error: String::new(),
-            exit_code: None,
-            pid: 0,
-            released: true,
-            unhealthy: false,
-            prepared: false,
-        };
-        draft.decide(Command::Report { node, reports: vec![report] });
-    }
+    ended.iter().for_each(|task| assume_ended(&mut draft, task));
     run_rounds(&mut draft, ids);
     let new = draft.state().tasks_of(service.id).filter(|task| is_current(service, task));
     new.filter_map(|task| task.stuck.clone()).find(|pending| !pending.hint.is_empty())
+}
+
+/// Stops a task in a draft that is only looked at, and reports its end.
+pub(crate) fn assume_ended(draft: &mut Draft, task: &Task) {
+    draft.decide(Command::Stop { task: task.id, desired: task.desired.max(Desired::Shutdown) });
+    let Some(node) = task.node else { return };
+    let report = TaskReport {
+        task: task.id,
+        state: TaskState::Shutdown,
+        message: String::new(),
+        error: String::new(),
+        exit_code: None,
+        pid: 0,
+        released: true,
+        unhealthy: false,
+        prepared: false,
+    };
+    draft.decide(Command::Report { node, reports: vec![report] });
 }

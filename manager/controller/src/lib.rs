@@ -6,7 +6,7 @@
 //! decided in a single run.
 //!
 //! The API shares some of these functions: [`choose`] for new networks, [`forecast`] and
-//! [`rebalance`] for plans, [`runs`] for jobs, [`affinity`] for warnings,
+//! [`rebalance`] for plans, [`runs`] for jobs, [`affinity`] for warnings, [`moves`] for drains,
 //! [`volumes`] for bindings, and [`templates`] and [`secrets`] for what a node is sent.
 
 #![forbid(unsafe_code)]
@@ -26,6 +26,7 @@ pub mod ingress;
 mod jobs;
 pub mod keys;
 mod load;
+pub mod moves;
 mod orchestrator;
 pub mod plain;
 mod reaper;
@@ -121,6 +122,7 @@ fn run_rounds(draft: &mut Draft, ids: &mut dyn IdSource) {
         draft.forget_wakes();
         ingress::run(draft, ids);
         bind::run(draft);
+        moves::run(draft, ids);
         update::run(draft);
         orchestrator::run(draft, ids);
         allocator::run(draft, ids);

@@ -14,7 +14,7 @@ use crate::{
     filter::{self, FilterReason, Reasons},
     load::Load,
     start_order,
-    volumes::{self, Home},
+    volumes::{self, Home, Waiver},
 };
 
 /// Reason why a task has no node, and a hint.
@@ -122,10 +122,28 @@ fn place(
         let reason = format!("volume {volume} is on a node that was removed");
         (reason, format!("to start with an empty volume: weft volume forget {volume}"))
     })?;
-    match filter::check(state, service, task, node) {
+    match check_home(state, service, task, node) {
         Ok(()) => Ok(Arc::clone(node)),
         Err(reason) => Err(filter::explain_home(node, &volume, reason)),
     }
+}
+
+/// Checks the node that has a task's volumes, without what the task may ignore there.
+fn check_home(
+    state: &State,
+    service: &Service,
+    task: &Task,
+    node: &Node,
+) -> Result<(), FilterReason> {
+    let mut service = service.clone();
+    match volumes::waiver(state, &service, task, node.id) {
+        Waiver::Placement => Arc::make_mut(&mut service.spec).placement.constraints.clear(),
+        Waiver::Drain if node.spec.availability == Availability::Drain => {}
+        Waiver::Drain | Waiver::Nothing => return filter::check(state, &service, task, node),
+    }
+    let mut node = node.clone();
+    node.spec.availability = Availability::Active;
+    filter::check(state, &service, task, &node)
 }
 
 /// Chooses a suitable node. In this order, it prefers one that stays within the maximum of replicas,

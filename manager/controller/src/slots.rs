@@ -8,7 +8,12 @@ use weft_model::{
     spec::Availability,
 };
 
-use crate::{affinity, draft::Draft, filter::carries_networks};
+use crate::{
+    affinity,
+    draft::Draft,
+    filter::carries_networks,
+    volumes::{Waiver, waiver},
+};
 
 /// Tasks by slot, newest first.
 pub(crate) type Slots = BTreeMap<Slot, Vec<Arc<Task>>>;
@@ -92,8 +97,13 @@ pub(crate) fn is_current(service: &Service, task: &Task) -> bool {
 /// do not count: they take effect by an update, which may fail.
 pub(crate) fn must_move(state: &State, service: &Service, task: &Task) -> bool {
     node_of(state, task).is_some_and(|node| {
-        node.spec.availability == Availability::Drain
-            || (is_current(service, task) && !is_suitable(state, service, node))
+        let is_unfit = is_current(service, task) && !matches_spec(state, service, node);
+        (is_unfit || node.spec.availability == Availability::Drain)
+            && match waiver(state, service, task, node.id) {
+                Waiver::Nothing => true,
+                Waiver::Drain => is_unfit,
+                Waiver::Placement => false,
+            }
     })
 }
 

@@ -3,6 +3,7 @@
 mod affinity;
 mod closed;
 mod handover;
+mod moves;
 mod placing;
 mod plugins;
 mod policies;

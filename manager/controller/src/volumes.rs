@@ -2,6 +2,7 @@
 
 mod home;
 pub mod notices;
+mod stay;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +14,9 @@ use weft_model::{
 };
 
 use crate::templates;
+pub(crate) use home::superseded;
 pub use home::{Home, home, is_exclusive};
+pub(crate) use stay::{Waiver, waiver};
 
 /// Level that allows bindings.
 pub const BINDINGS: Level = 2;

@@ -38,7 +38,9 @@ impl ImageDirectoryService for Api {
         let caller = calling_node(&request)?;
         let state = self.manager()?.current().await?;
         let task = request.get_ref().task_id.parse().ok().and_then(|id| state.task(id));
-        let task = task.filter(|task| task.node == Some(caller) && task.is_live());
+        let task = task.filter(|task| {
+            (task.node == Some(caller) || state.is_moving_to(task, caller)) && task.is_live()
+        });
         let Some((task, node)) = task.zip(state.node(caller)) else {
             return Err(Status::not_found("the calling node has no such task"));
         };

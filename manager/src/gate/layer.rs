@@ -230,6 +230,10 @@ impl AuthorizationLayer {
         if matches!(caller, Caller::Reader(_)) {
             request.extensions_mut().insert(HideEnvironment);
         }
+        // For the services of the worker, which do not know this crate's types.
+        if let Some(node) = caller.node() {
+            request.extensions_mut().insert(node);
+        }
         request.extensions_mut().insert(sender.origin);
         request.extensions_mut().insert(caller);
         Ok(Authorized { request, ending })

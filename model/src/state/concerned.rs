@@ -63,6 +63,9 @@ impl State {
         }
         let bindings = self.changed_bindings(next);
         touched.nodes.extend(bindings.iter().flat_map(Pair::any).map(|binding| binding.node));
+        // The item of a move also depends on the tasks of its services.
+        let moves = self.moves().chain(next.moves()).filter(|it| !it.stage.is_final());
+        touched.nodes.extend(moves.flat_map(|it| [it.spec.source, it.spec.target]));
         for network in self.changed_networks(next) {
             touched.networks.extend(network.any().map(|network| network.id));
         }

@@ -202,7 +202,8 @@ impl State {
 
     /// Returns how a task drains if it is told to stop now.
     fn drain_of(&self, task: &Task) -> Option<Drain> {
-        let timeout = self.drain_timeout(task.service)?;
+        // No other task serves in the meantime, and the clients of a database never hang up.
+        let timeout = self.drain_timeout(task.service).filter(|_| !self.holds_up_move(task))?;
         let serves = task.is_live() && task.status.state == TaskState::Running;
         task.drain.or(serves.then_some(Drain {
             timeout,

@@ -52,9 +52,29 @@ impl State {
     pub fn has_same_volumes(&self, other: &Self) -> bool {
         self.changed_bindings(other).is_empty()
             && of_maps(&self.forgotten, &other.forgotten).is_empty()
+            && self
+                .changed_moves(other)
+                .iter()
+                .all(|it| it.both().is_some_and(|(old, new)| old.stage == new.stage))
     }
 
     pub(super) fn bind_volume(
+        &mut self,
+        name: &str,
+        node: NodeId,
+        mark: VolumeMark,
+        markers: &BTreeSet<TaskId>,
+    ) -> Result<Applied, Rejected> {
+        if self
+            .binding(name)
+            .is_some_and(|it| it.node != node || it.mark.generation != mark.generation)
+        {
+            self.end_moves_of(name);
+        }
+        self.set_binding(name, node, mark, markers)
+    }
+
+    pub(super) fn set_binding(
         &mut self,
         name: &str,
         node: NodeId,
@@ -83,13 +103,18 @@ impl State {
 
     pub(super) fn unbind_volume(&mut self, name: &str, forget: &BTreeSet<NodeId>) -> Applied {
         self.bindings.remove_mut(name);
+        self.end_moves_of(name);
+        self.forget_copies(name, forget);
+        Applied::of(name)
+    }
+
+    pub(super) fn forget_copies(&mut self, name: &str, forget: &BTreeSet<NodeId>) {
         let earlier = self.forgotten.get(name).into_iter().flat_map(|nodes| nodes.iter());
         // The old tasks of a removed node still tell that it had the volume.
         let is_known =
             |node: &NodeId| self.node(*node).is_some() || self.tasks_on(*node).next().is_some();
         let nodes = earlier.chain(forget).copied().filter(is_known).collect();
         self.set_forgotten(name, nodes);
-        Applied::of(name)
     }
 
     /// Lets a later volume count where a node has removed a forgotten one.
@@ -127,7 +152,8 @@ impl State {
             what: format!("node {name} cannot be removed"),
             why: format!("it has the data of {noun} {}", volumes.join(", ")),
             hint: format!(
-                "to give up the data: weft volume forget {}; or weft node rm --force {name}",
+                "to move the data: weft node drain {name}; to give it up: weft volume forget {}; \
+                 or weft node rm --force {name}",
                 volumes.join(" ")
             ),
         })

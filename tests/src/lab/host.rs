@@ -199,6 +199,11 @@ impl Host {
         self.environment.take();
     }
 
+    /// From its next start, the daemon waits at each `failpoint::hold` that has a file in `directory`.
+    pub fn holds_at(&self, directory: &Path) {
+        self.environment.replace(vec![format!("WEFT_HOLDS={}", directory.display())]);
+    }
+
     pub fn has_died(&self) -> bool {
         let mut daemon = self.daemon.borrow_mut();
         let died = daemon.as_mut().is_none_or(|child| !matches!(child.try_wait(), Ok(None)));

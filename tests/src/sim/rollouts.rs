@@ -2,8 +2,10 @@
 //!
 //! Without Raft and a network, it sees every single decision, knows what each container really does
 //! at that moment, and plays minutes of releases, drains and reboots in a fraction of a second.
-//! `rules` has the invariants, `operator` the commands, and `hosts` the containers and faults.
+//! `rules` has the invariants, `operator` the commands, `hosts` the containers and faults, and
+//! `disks` the volume and its moves.
 
+mod disks;
 mod hosts;
 mod operator;
 mod rules;
@@ -14,6 +16,7 @@ use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use weft_manager_controller::{self as controller, ids::SeededIds};
 use weft_model::{Command, NodeId, Proposal, State, Time};
 
+use disks::Disks;
 use hosts::Hosts;
 use rules::Rules;
 
@@ -40,6 +43,7 @@ struct World {
     random: StdRng,
     ids: SeededIds,
     hosts: Hosts,
+    disks: Disks,
     rules: Rules,
     report: Report,
     /// Revision at which the controllers had nothing to do, and their next wake-up.
@@ -56,6 +60,7 @@ pub fn run(seed: u64) -> Report {
         ids: SeededIds::new(random.random()),
         random,
         hosts: Hosts::default(),
+        disks: Disks::default(),
         rules: Rules::default(),
         report: Report::default(),
         idle: None,
@@ -92,6 +97,7 @@ impl World {
         self.check_volumes();
         if self.now >= self.election {
             self.send_reports();
+            self.run_moves();
             self.run_controllers();
         }
     }
@@ -107,6 +113,7 @@ impl World {
         self.idle = step.commands.is_empty().then_some((self.state.revision(), step.wake_at));
         if self.idle.is_some() {
             self.check_restarts();
+            self.check_return();
         }
         // A leader that fails may have written only some of its decisions.
         let mut commands = step.commands;

@@ -80,6 +80,7 @@ impl Facts {
                     | Key::Secret(_)
                     | Key::TaskSecret(..)
                     | Key::External(_)
+                    | Key::Move(_)
                     | Key::Fault(_),
                     _,
                 ) => {}

@@ -83,4 +83,5 @@ mod updates;
 mod upgrade;
 mod user_namespace;
 mod vip;
+mod volume_moves;
 mod volumes;

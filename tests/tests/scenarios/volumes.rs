@@ -104,8 +104,9 @@ fn task_waits_for_the_node_that_has_its_data() {
     create_db(&lab, "").ok();
     assert_eq!(sh("weft exec db.1 cat /data/table").ok(), "orders");
 
+    sh("weft node update --availability pause n1").ok();
     warns(&sh("weft node update --availability drain n2"), "db.1 stays on n2 with volume data");
-    sh("weft node update --availability active n2").ok();
+    sh("weft node update --availability active n2; weft node update --availability active n1").ok();
     lab.serve("web", &["--mount", "src=cache,dst=/cache,scope=node", "--replicas", "2"]);
     lab.host(2).lose_power();
     // The tasks of the other service show that the managers have given the node up.

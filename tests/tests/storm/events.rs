@@ -10,6 +10,8 @@ pub enum Event {
     BadRelease(Service, Fault),
     /// Drains a node, and makes it active again.
     Drain(Target),
+    /// Backs the database up, destroys its files, and restores them on a node.
+    Restore(Target),
     /// Kills a daemon and starts it again, perhaps in the middle of a release of the application.
     KillDaemon {
         target: Target,
@@ -81,6 +83,8 @@ impl Event {
             Self::BadRelease(Service::App, Fault::Sick),
             Self::BadRelease(Service::App, pick(random, &[Fault::Dies, Fault::Hangs])),
             Self::Drain(target(random)),
+            Self::Drain(Target::Runs(Service::Db)),
+            Self::Restore(target(random)),
             Self::KillDaemon { target: target(random), during_release: random.random() },
         ];
         for loss in [Loss::Cable, Loss::Power, Loss::Reboot] {

@@ -6,6 +6,7 @@ mod anywhere;
 mod client;
 mod events;
 mod journal;
+mod moves;
 mod shop;
 mod storm;
 
@@ -25,6 +26,8 @@ const SECONDS: &str = "WEFT_STORM_SECONDS";
 fn short_storm() {
     let mut storm = Storm::new("short storm".to_owned());
     for event in [
+        Event::Drain(Target::Runs(Service::Db)),
+        Event::Restore(Target::Host(1)),
         Event::BadRelease(Service::Db, Fault::NoImage),
         Event::BadRelease(Service::Proxy, Fault::Crashes),
         Event::BadRelease(Service::App, Fault::Sick),

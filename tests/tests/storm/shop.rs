@@ -12,6 +12,7 @@ use weft_tests::{Host, Lab, Output, Registry};
 use crate::events::Fault;
 
 pub const HOSTS: usize = 3;
+pub const VOLUME: &str = "shop_data";
 pub const FILES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/storm/shop");
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -68,8 +69,9 @@ pub struct Shop {
 
 impl Shop {
     /// Creates a cluster of three managers, and a registry without images.
-    pub fn new() -> Self {
-        let shop = Self::without_cluster(Lab::new("storm", HOSTS));
+    pub fn new(name: &str) -> Self {
+        let shop = Self::without_cluster(Lab::new(name, HOSTS));
+        shop.lab.hosts().for_each(|host| host.holds_at(&shop.witness()));
         (1..=HOSTS).for_each(|host| shop.start_daemon(host));
         shop.lab.found(HOSTS, 0);
         shop
@@ -88,14 +90,24 @@ impl Shop {
         self.lab.host(host).wait_until_ready();
     }
 
-    /// Returns the directory in which the database records its starts.
-    fn witness(&self) -> PathBuf {
+    /// Returns the directory in which the database records its starts, and files hold the daemons.
+    pub fn witness(&self) -> PathBuf {
         self.lab.dir().join("witness")
     }
 
     /// Returns one line for each start of the database.
     pub fn database_starts(&self) -> String {
         fs::read_to_string(self.witness().join("starts")).unwrap_or_default()
+    }
+
+    /// Returns the host to which the database's volume is bound.
+    pub fn volume_host(&self) -> Result<usize, String> {
+        let list = self.console().cli("volume ls --cluster --format {{.Name}}@{{.Node}}").text()?;
+        (1..=HOSTS).find(|host| list.contains(&format!("{VOLUME}@n{host}"))).ok_or(list)
+    }
+
+    pub fn sql(&self, statement: &str) -> Output {
+        self.console().weft(&["exec", "shop_db.1", "python3", "/writer.py", statement])
     }
 
     pub fn present(&self) -> impl Iterator<Item = usize> {
@@ -122,6 +134,10 @@ impl Shop {
 
     /// Deploys the stack, whose application is watched for `monitor` after its first batch.
     pub fn deploy(&self, tags: &Tags, monitor: &str, flags: &[&str]) -> Output {
+        self.deploy_file("stack.yml", tags, monitor, flags)
+    }
+
+    pub fn deploy_file(&self, file: &str, tags: &Tags, monitor: &str, flags: &[&str]) -> Output {
         let mut argv = vec![
             "env".to_owned(),
             format!("WEFT_HOST={}", self.console().uri()),
@@ -132,7 +148,7 @@ impl Shop {
         argv.extend(tags.iter().map(|(it, tag)| format!("{}={tag}", it.key().to_uppercase())));
         // A deployment that never ends must fail with a time line, too.
         argv.extend(["timeout", "120"].map(str::to_owned));
-        let file = format!("{FILES}/stack.yml");
+        let file = format!("{FILES}/{file}");
         let deploy = [&["stack", "deploy", "-c", &file], flags, &["shop"]].concat();
         argv.extend(self.console().weft_argv(&deploy));
         self.console().run(&argv.iter().map(String::as_str).collect::<Vec<_>>())

@@ -8,7 +8,7 @@ use crate::{
     client::{self, Client},
     events::{Absence, Event, Fault, Loss, Target},
     journal::{Excuse, Journal, Outcome},
-    shop::{Service, Shop, Tags, Task, same},
+    shop::{Service, Shop, Tags, Task, VOLUME, same},
 };
 
 /// Limit for each step of a recovery, and so for the length of an outage.
@@ -30,7 +30,7 @@ pub struct Storm {
     tags: Tags,
     /// The running tasks when the cluster last settled.
     tasks: BTreeSet<Task>,
-    /// The host on which the database first started.
+    /// The host that has the database's volume.
     database: usize,
     journal: Arc<Journal>,
     // Dropped after the lab, so that the time line follows the logs of the daemons.
@@ -55,7 +55,7 @@ impl Drop for Storm {
     }
 }
 
-fn wait<T>(what: &str, mut look: impl FnMut() -> Result<T, String>) -> T {
+pub fn wait<T>(what: &str, mut look: impl FnMut() -> Result<T, String>) -> T {
     eventually(what, PATIENCE, || look().inspect_err(|_| thread::sleep(STEP)))
 }
 
@@ -63,7 +63,7 @@ impl Storm {
     /// Deploys the shop, and starts the client.
     pub fn new(title: String) -> Self {
         let journal = Arc::new(Journal::new());
-        let mut shop = Shop::new();
+        let mut shop = Shop::new("storm");
         let tags = Service::ALL.map(|service| (service, shop.publish(service, None))).into();
         let _report = Report(title, Arc::clone(&journal));
         let tasks = BTreeSet::new();
@@ -83,6 +83,7 @@ impl Storm {
             Event::Release(service) => self.release(service),
             Event::BadRelease(service, fault) => self.bad_release(service, fault),
             Event::Drain(target) => self.drain(self.host(target)),
+            Event::Restore(target) => self.restore(self.host(target)),
             Event::KillDaemon { target, during_release } => {
                 self.kill_daemon(self.host(target), during_release);
             }
@@ -219,15 +220,43 @@ impl Storm {
             self.journal.note(format!("  {node}: {availability}"));
             shop.console().weft(&["node", "update", "--availability", availability, &node]).ok();
         };
-        let moves = |task: &Task| task.host == host && task.service != Service::Db;
+        let moves = |task: &Task| task.host == host;
+        if host == self.database {
+            self.journal.excuse(Excuse::Orders);
+        }
         set(&self.shop, "drain");
-        wait("only the database is left on the node", || {
+        wait("the node is empty", || {
             let tasks = self.shop.settled(&self.tags, self.database)?;
             same("tasks on the node", tasks.into_iter().filter(moves).collect(), Vec::new())
         });
         set(&self.shop, "active");
         self.settle_keeping(moves);
-        self.recover(&[]);
+        self.database = self.host(Target::Runs(Service::Db));
+        self.recover(&[Excuse::Orders]);
+    }
+
+    /// A backup lacks the commits after it, so the shop takes no orders from then on. The database
+    /// runs during the backup, and recovers from it as from a power cut.
+    fn restore(&mut self, host: usize) {
+        self.journal.excuse(Excuse::Orders);
+        let (console, old) = (self.shop.console(), self.shop.lab.host(self.database));
+        let file = self.shop.lab.dir().join("backup.tar.zst").display().to_string();
+        let rename = |from: &str, to: &str| format!("ALTER TABLE {from} RENAME TO {to}");
+        self.shop.sql(&rename("orders", "closed")).ok();
+        console.weft(&["volume", "backup", VOLUME, "-o", &file]).ok();
+        console.cli("service scale shop_db=0").ok();
+        wait("the database has ended", || old.cli("ps -aq -f service=shop_db").is(""));
+        let files = old.state_dir().join("volumes").join(VOLUME).join("_data");
+        old.run(&["find", &files.display().to_string(), "-mindepth", "1", "-delete"]).ok();
+        self.journal.note(format!("  the backup is restored on n{host}"));
+        console.weft(&["volume", "restore", VOLUME, &file, "--node", &format!("n{host}")]).ok();
+        std::fs::remove_file(&file).expect("the backup exists");
+        console.cli("service scale -d shop_db=1").ok();
+        self.database = host;
+        self.settle_keeping(|task| task.service == Service::Db);
+        assert_eq!(self.host(Target::Runs(Service::Db)), host);
+        self.shop.sql(&rename("closed", "orders")).ok();
+        self.recover(&[Excuse::Orders]);
     }
 
     fn kill_daemon(&mut self, host: usize, during_release: bool) {

@@ -79,14 +79,14 @@ pub const DIFFERENCES: &[Difference] = &[
             Availability(1, "pause"),
             Availability(2, "pause"),
             Create(Mode::Replicated(1), "--mount source=data,target=/var/data"),
-            Availability(1, "active"),
+            // The test sees no data. Without a node for the volume, the tasks differ too.
             Availability(3, "drain"),
         ],
         explains: |step| {
             matches!(step.command, Availability(_, "drain"))
                 && sum(step.before) == 1
                 && untouched(step)
-                && (sum(step.swarm.running), sum(step.swarm.kept)) == (1, 0)
+                && (sum(step.swarm.running), sum(step.swarm.kept)) == (0, 0)
         },
     },
     Difference {

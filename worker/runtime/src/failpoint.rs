@@ -3,7 +3,7 @@
 //! In a debug build, [`failpoint!`](crate::failpoint) kills the process (SIGKILL) if the
 //! environment variable `WEFT_FAILPOINT` has its name. It also appends the name to the file
 //! `WEFT_FAILPOINT_LIST`, one per line, so that a test can collect all names in a normal run. In a
-//! release build it does nothing.
+//! release build it does nothing. At a [`hold`], a test can make the process wait instead.
 
 /// Kills the process here if a test requests it. The name is unique, with dotted words from general
 /// to specific.
@@ -19,6 +19,26 @@ macro_rules! failpoint {
 pub const POINT: &str = "WEFT_FAILPOINT";
 /// Environment variable with the file that receives the names of all points passed.
 pub const LIST: &str = "WEFT_FAILPOINT_LIST";
+
+/// Environment variable with the directory of the files that [`hold`] looks for.
+pub const HOLDS: &str = "WEFT_HOLDS";
+
+/// In a debug build, waits while a test keeps a file of this name, into which it writes `held`.
+pub async fn hold(name: &str) {
+    use std::io::Write;
+    let Some(directory) = std::env::var_os(HOLDS).filter(|_| cfg!(debug_assertions)) else {
+        return;
+    };
+    let path = std::path::Path::new(&directory).join(name);
+    while std::fs::OpenOptions::new()
+        .write(true)
+        .open(&path)
+        .and_then(|mut it| it.write_all(b"held"))
+        .is_ok()
+    {
+        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+    }
+}
 
 /// Implements [`failpoint!`](crate::failpoint), which is the only caller.
 #[cfg(debug_assertions)]

@@ -4,8 +4,8 @@ use std::{net::SocketAddr, time::Duration};
 
 use tokio::{sync::watch, time::timeout};
 use tonic::{Code, Status, transport::Channel};
-use weft_identity::{HostPort, LiveIdentity, channel};
-use weft_model::AttachmentId;
+use weft_identity::{Detours, HostPort, LiveIdentity, channel, member_channel_with};
+use weft_model::{AttachmentId, NodeId};
 use weft_proto::{
     convert::status::{locked, no_cluster},
     v1::{
@@ -20,6 +20,8 @@ use super::SessionStatus;
 const CALL_DEADLINE: Duration = Duration::from_secs(8);
 const DEADLINE: Duration = Duration::from_secs(15);
 const PAUSE: Duration = Duration::from_millis(200);
+/// Time for which a peer is only dialled, before the managers are asked to connect the two nodes.
+const HEAD_START: Duration = Duration::from_millis(1500);
 
 type Client = DispatcherServiceClient<Channel>;
 
@@ -104,6 +106,18 @@ impl Leader {
         };
         let answer = timeout(DEADLINE, rounds).await;
         answer.unwrap_or_else(|_| Err(Status::unavailable(last)))
+    }
+
+    /// Returns a channel to another node, which leads through a manager if that node is closed.
+    pub(crate) fn peer(&self, address: &HostPort, node: NodeId) -> Option<Channel> {
+        let (identity, managers) = (self.identity.borrow().clone()?, self.managers());
+        let own = identity.clone();
+        let detours = move || {
+            let mut detours = Detours { head_start: Some(HEAD_START), ways: Vec::new() };
+            managers.iter().for_each(|at| detours.through(&own, (*at).into(), node));
+            detours
+        };
+        Some(member_channel_with(&identity, address, &node.to_string(), detours))
     }
 
     /// Returns the managers, starting with that of the session.

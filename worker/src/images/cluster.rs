@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream::BoxStream};
 use tokio::{sync::watch, time::timeout};
 use tonic::{Status, transport::Channel};
-use weft_identity::{Detours, HostPort, LiveIdentity, member_channel_with};
+use weft_identity::LiveIdentity;
 use weft_image::{digest::Digest, registry::MAX_CONFIG};
 use weft_model::TaskId;
 use weft_proto::v1::{
@@ -22,9 +22,6 @@ use crate::cluster::{Leader, SessionStatus};
 const LAYER_WAIT: Duration = Duration::from_secs(15 * 60);
 /// Maximum time for a peer to get a config itself, or to send the next part of a blob.
 const PART_WAIT: Duration = Duration::from_secs(60);
-
-/// Time for which a peer is only dialled, before the managers are asked to connect the two nodes.
-const HEAD_START: Duration = Duration::from_millis(1500);
 
 /// Returns the key with which a blob is searched. It does not reveal the digest, which is all that
 /// a node needs to read the blob.
@@ -71,15 +68,8 @@ impl Cluster {
 
     pub(super) fn peers(&self, peers: Vec<v1::ImagePeer>) -> Vec<Peer> {
         let connect = |peer: v1::ImagePeer| {
-            let address: HostPort = peer.addr.parse().ok()?;
-            let (identity, managers) = (self.identity.clone(), self.managers.managers());
-            let node = peer.node_id.parse().ok()?;
-            let detours = move || {
-                let mut detours = Detours { head_start: Some(HEAD_START), ways: Vec::new() };
-                managers.iter().for_each(|at| detours.through(&identity, (*at).into(), node));
-                detours
-            };
-            let channel = member_channel_with(&self.identity, &address, &peer.node_id, detours);
+            let channel =
+                self.managers.peer(&peer.addr.parse().ok()?, peer.node_id.parse().ok()?)?;
             Some(Peer { address: peer.addr, blobs: peer.blobs, channel })
         };
         peers.into_iter().filter_map(connect).collect()

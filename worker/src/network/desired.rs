@@ -145,6 +145,7 @@ impl<'a> AssignmentIndex<'a> {
                     | Key::Secret(_)
                     | Key::TaskSecret(..)
                     | Key::External(_)
+                    | Key::Move(_)
                     | Key::Fault(_),
                     _,
                 ) => {}

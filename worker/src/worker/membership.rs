@@ -13,9 +13,10 @@ use weft_proto::convert::status::COPY_HINT;
 use weft_worker_runtime as runtime;
 
 use super::Worker;
+use crate::agent::moves;
 use crate::agent::session::{Dial, Session};
 use crate::agent::stand_in::{self, Orders, Reporter};
-use crate::cluster::{SessionStatus, Source};
+use crate::cluster::{Leader, SessionStatus, Source};
 use crate::{agent::session::grpc::GrpcDial, images, local};
 
 /// How long the removal of all cluster objects may take when the node leaves its cluster.
@@ -46,7 +47,11 @@ impl Worker {
         if let Some(faults) = self.faults() {
             faults.set_identity(membership.identity.clone());
         }
+        let managers = Leader::new(self.session_status());
+        managers.set_identity(Some(membership.identity.clone()));
         self.join_by(dial, membership).await;
+        let own = self.local.as_ref().map(|local| local.store.watch());
+        self.session.lock().await.spawn(moves::run(Arc::clone(&self.context), managers, own));
     }
 
     /// Like [`Self::join`], with another connection type.

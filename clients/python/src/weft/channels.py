@@ -45,6 +45,7 @@ CLUSTER_WIDE = tuple(
         "StackService/",
         "TaskContainerService/",
         "TaskService/",
+        "VolumeMoveService/",
         "WatchService/",
     )
 )

@@ -30,6 +30,7 @@ from .v1 import (
     service_image_pb2_grpc,
     stack_pb2_grpc,
     trace_pb2_grpc,
+    volume_move_pb2_grpc,
 )
 
 #: Bytes of input in one message.
@@ -79,6 +80,7 @@ class Client:
         self.policies = policy_pb2_grpc.PolicyServiceStub(channel)
         self.devices = device_pb2_grpc.DeviceServiceStub(channel)
         self.bindings = binding_pb2_grpc.BindingServiceStub(channel)
+        self.volume_moves = volume_move_pb2_grpc.VolumeMoveServiceStub(channel)
         self.faults = fault_pb2_grpc.FaultServiceStub(channel)
         self.containers = api_pb2_grpc.ContainerServiceStub(channel)
         self.runtime = container_pb2_grpc.RuntimeServiceStub(channel)

@@ -299,12 +299,8 @@ fn two_tasks_never_write_to_one_volume() {
 #[test]
 fn task_stays_with_its_volume_and_its_successor_says_why_it_waits() {
     let down: fn(&mut World) = |world| world.set_node(1, NodeState::Down);
-    let drained: fn(&mut World) =
-        |world| world.change_node(1, |spec| spec.availability = Availability::Drain);
     let excluded: fn(&mut World) = |world| world.update(on(2));
-    for (change, why) in
-        [(down, "is down"), (drained, "is drained"), (excluded, "does not satisfy node.hostname")]
-    {
+    for (change, why) in [(down, "is down"), (excluded, "does not satisfy node.hostname")] {
         let mut world = World::running(2, 1, with_data);
         change(&mut world);
         world.finish();

@@ -28,8 +28,8 @@ pub fn home(state: &State, service: &Service, slot: Slot) -> Home {
                     return Home::Nowhere {
                         reason: format!("volume {one} is on {first}, but {volume} is on {second}"),
                         hint: format!(
-                            "copy {volume} to {first}, then: weft volume bind {volume} {first}; or \
-                             give up its data: weft volume forget {volume}"
+                            "weft volume move {volume} {first}; or give up its data: weft volume \
+                             forget {volume}"
                         ),
                     };
                 }
@@ -43,6 +43,10 @@ pub fn home(state: &State, service: &Service, slot: Slot) -> Home {
 
 fn home_of(state: &State, service: &Service, slot: Slot, usage: &Use) -> Home {
     let name = &usage.name;
+    if let Some(moving) = state.move_of(name).filter(|it| it.stage.excludes_tasks()) {
+        let reason = format!("volume {name} is moving to {}", node_name(state, moving.spec.target));
+        return Home::Nowhere { reason, hint: String::new() };
+    }
     if let Some(binding) = state.binding(name) {
         let bound = || on_member(state, name, binding.node, &binding.hostname);
         return superseded(state, binding).unwrap_or_else(bound);
@@ -83,7 +87,7 @@ fn home_of(state: &State, service: &Service, slot: Slot, usage: &Use) -> Home {
 }
 
 /// Refuses a binding that is older than a copy of the volume, as after the restore of a backup.
-fn superseded(state: &State, binding: &VolumeBinding) -> Option<Home> {
+pub(crate) fn superseded(state: &State, binding: &VolumeBinding) -> Option<Home> {
     let (name, mark) = (&binding.name, binding.mark);
     let newer = state.nodes().find(|node| {
         let generation = node.description.volumes.filled.get(name);

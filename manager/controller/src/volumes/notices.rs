@@ -53,6 +53,7 @@ pub fn of_service(state: &State, service: &Service) -> Vec<String> {
 fn obstacle(state: &State, service: &Service, slot: Slot) -> Option<String> {
     let name = &service.spec.name;
     match (home(state, service, slot), slot) {
+        (Home::Nowhere { hint, .. }, _) if hint.is_empty() => None,
         (Home::Nowhere { reason, hint }, _) => {
             Some(format!("new tasks of {name} stay pending: {reason}; {hint}"))
         }
@@ -83,7 +84,7 @@ fn missing_driver(state: &State, service: &Service, mount: &Mount) -> Option<Str
 }
 
 fn how_to_move(volume: &str) -> String {
-    format!("to move it, copy the data and run: weft volume bind {volume} NODE")
+    format!("to move it: weft volume move {volume} NODE")
 }
 
 fn shared_by_replicas(state: &State, service: &Service) -> Vec<String> {
@@ -212,8 +213,16 @@ pub fn of_node(state: &State, node: &Node) -> Vec<String> {
             return None;
         };
         let (task, name) = (task.name(), &node.description.hostname);
-        (home == node.id).then(|| {
-            format!("{task} stays on {name} with volume {volume}; {}", how_to_move(&volume))
+        let moves =
+            node.spec.availability == Availability::Drain && state.binding(&volume).is_some();
+        (home == node.id).then(|| match moves {
+            true => format!(
+                "{task} stays on {name} with volume {volume} until that has moved; to wait for it: \
+                 weft node drain {name}"
+            ),
+            false => {
+                format!("{task} stays on {name} with volume {volume}; {}", how_to_move(&volume))
+            }
         })
     };
     let tasks = state.tasks_on(node.id).filter(|task| task.is_live());

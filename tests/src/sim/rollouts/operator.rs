@@ -147,6 +147,7 @@ impl World {
             15 => self.change_node("pause", node, |it| it.availability = Availability::Pause),
             16 => self.change_node("label", node, |it| it.labels.clear()),
             17..=24 => self.activate(node),
+            25..=28 => self.move_volume(node_id(node)),
             _ => {}
         }
     }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use weft_model::{
-    Command, Desired, NodeId, Service, ServiceId, Task, TaskState,
+    Command, Desired, Service, ServiceId, Task, TaskState,
     object::Slot,
     spec::{Availability, FailureAction, UpdateOrder},
 };
@@ -24,8 +24,6 @@ pub(super) struct Rules {
     emptied: BTreeSet<(ServiceId, Slot)>,
     /// Slots that have lost a good task to the bad release with this spec version.
     spoiled: BTreeMap<(ServiceId, u64), BTreeSet<Slot>>,
-    /// Node on which the database has served.
-    data: Option<NodeId>,
 }
 
 impl World {
@@ -46,7 +44,7 @@ impl World {
             let own = self.rules.spoiled.iter_mut().filter(|((id, _), _)| *id == service.id);
             own.for_each(|(_, slots)| slots.retain(|slot| *slot != task.slot));
         }
-        if !self.is_seen_serving(&task) {
+        if !self.is_seen_serving(&task) || self.is_copied(&task) {
             return;
         }
         let checked = match desired {
@@ -163,25 +161,6 @@ impl World {
         }
     }
 
-    /// The database has one writer, and never leaves its data.
-    pub(super) fn check_volumes(&mut self) {
-        let containers = self.hosts.containers.values();
-        let writers: Vec<_> = containers
-            .filter(|it| it.is_running() && !it.task.container.mounts.is_empty())
-            .map(|it| Arc::clone(&it.task))
-            .collect();
-        match (&writers[..], self.rules.data) {
-            ([writer], None) if self.is_seen_serving(writer) => self.rules.data = writer.node,
-            ([writer], Some(node)) if writer.node != Some(node) => {
-                self.violated(format!("{} runs without its data", describe(writer)));
-            }
-            ([first, second, ..], Some(_)) => {
-                self.violated(format!("{} runs beside {}", describe(first), describe(second)));
-            }
-            _ => {}
-        }
-    }
-
     /// A service whose program has not ended by itself is never left without a task in a slot.
     pub(super) fn check_restarts(&mut self) {
         let abandoned = self.state.tasks().find(|task| {
@@ -217,11 +196,13 @@ impl World {
             let tasks: Vec<_> = live.map(|it| (describe(it), it.status.state, &it.stuck)).collect();
             format!("{} has not converged: {:?}, {tasks:?}", service.spec.name, service.update)
         };
-        self.state.services().filter(differs).map(line).collect()
+        let moves = self.state.moves().filter(|it| !it.stage.is_final());
+        let moves = moves.map(|it| format!("a move is still {}", it.stage.word()));
+        self.state.services().filter(differs).map(line).chain(moves).collect()
     }
 
     /// Returns whether the managers have reason to believe that the task serves.
-    fn is_seen_serving(&self, task: &Task) -> bool {
+    pub(super) fn is_seen_serving(&self, task: &Task) -> bool {
         let node = task.node.and_then(|node| self.state.node(node));
         task.is_ready() && node.is_some_and(|node| node.in_touch())
     }

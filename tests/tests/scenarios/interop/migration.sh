@@ -51,7 +51,7 @@ eventually prints hunter2 fetch 10.99.0.2:18080/run/secrets/password
 prints orders fetch 10.99.0.2:8080/data/seed
 
 weft stack rm shop
-for node in n1 n2; do weft node update --availability drain $node; done
+for node in n1 n2; do weft node update --availability pause $node; done
 weft import swarm --apply --secrets secrets --detach
 for node in n2 n1; do
   docker node update --availability drain $node

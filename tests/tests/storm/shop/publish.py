@@ -81,7 +81,7 @@ def build_layer():
         tar.add("/bin/busybox", "bin/busybox")
         for name in ("sh", "sleep", "wget"):
             add(f"bin/{name}", type=tarfile.SYMTYPE, linkname="busybox")
-        for name in ("app.py", "database.sh"):
+        for name in ("app.py", "database.sh", "writer.py"):
             tar.add(HERE / name, name)
         for name in ("tmp", "var/lib/nginx", "var/log/nginx"):
             add(name, type=tarfile.DIRTYPE, mode=0o1777)

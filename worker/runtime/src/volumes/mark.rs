@@ -47,14 +47,17 @@ impl Volumes {
         Ok(())
     }
 
-    pub(super) fn claim(
+    /// Like [`Self::claim_all`], for one volume. Blocks.
+    pub fn claim(
         &self,
         name: &str,
         labels: &BTreeMap<String, String>,
         mark: VolumeMark,
     ) -> Result<(), Error> {
-        if mark.stage == VolumeStage::Reserved {
-            self.create(name, labels, &BTreeMap::new())?;
+        match mark.stage {
+            VolumeStage::Reserved => drop(self.create(name, labels, &BTreeMap::new())?),
+            VolumeStage::Marked => self.take_in(name, mark.generation)?,
+            VolumeStage::Adopted => {}
         }
         let lost = || Error::Lost { name: name.to_owned() };
         let volume = self.lock(name)?.filter(|volume| volume.data().is_dir()).ok_or_else(lost)?;

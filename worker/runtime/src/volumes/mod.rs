@@ -15,6 +15,7 @@
 mod copy;
 mod fill;
 mod mark;
+mod moving;
 mod of_plugins;
 mod record;
 mod summary;

@@ -286,6 +286,7 @@ impl Owner for TaskOwner<'_> {
             _ if !is_wanted => {
                 let pid = self.running.pid.cast_signed();
                 traffic::drain(&*context.runtime, &mut self.wanted, pid).await;
+                weft_worker_runtime::failpoint::hold("task.stop").await;
                 TaskOutcome::shutdown()
             }
             Some(Health { state: HealthState::Unhealthy, probes, .. }) => {
