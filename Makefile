@@ -8,7 +8,7 @@ PREFIX ?= /usr/local
 UNIT_DIR ?= /etc/systemd/system
 DEMO := deploy/demo/demo.sh
 
-.PHONY: help root setup setup-lab setup-deb build release demo demo-shell demo-down lab-vms lab-shell test check docs fix bench soak interop mutants fuzz deb install uninstall
+.PHONY: help root setup setup-lab setup-deb build release demo demo-shell demo-down lab-vms lab-shell test check docs fix bench soak interop mutants fuzz deb dist install uninstall
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -82,6 +82,9 @@ deb: setup-deb ## Build the Debian package, target/debian/weft_*.deb (DEBIAN=11:
 	options=$$([ -z "$(DEBIAN)" ] || deploy/libc.sh "$(DEBIAN)"); \
 	$(CARGO) rustc --release -p weft --bin weft -- $$options
 	@deploy/deb.sh target/release/weft $(if $(DEBIAN),--variant debian-$(DEBIAN))
+
+dist: setup-deb ## Build static programs, packages and checksums in target/dist (ARCH=x86_64 or aarch64 for one)
+	@deploy/dist.sh $(ARCH)
 
 install: ## Install the release binary, the systemd unit, manual pages and completions
 	@# The PATH of sudo may lack cargo. Then install what `make release` has built.

@@ -1,13 +1,14 @@
 #!/bin/bash
 # Copies the program, its manual pages, completions and configuration file below a directory, for the package and
-# `make install`.
+# `make install`. NATIVE names a program that runs on this host; PROGRAM is then copied unchanged.
 set -euo pipefail
 usage="usage: stage.sh PROGRAM ROOT [PREFIX]"
 program=${1:?$usage} root=${2?$usage} prefix=${3:-/usr}
 here=$(dirname "$0")
 
 install -D -m 0755 "$program" "$root$prefix/bin/weft"
-strip "$root$prefix/bin/weft"
+[ -n "${NATIVE:-}" ] || strip "$root$prefix/bin/weft"
+program=${NATIVE:-$program}
 install -d "$root$prefix/share/man/man1"
 "$program" man "$root$prefix/share/man/man1"
 completion() { # SHELL FILE

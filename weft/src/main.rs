@@ -19,6 +19,10 @@ use weft_cli::process::{self, HostCommand, block_on};
 /// only started by the daemon and blocks signals before its first thread. `stand-in` is left
 /// behind by a daemon that stops. The processes of a lab enter namespaces, also before any thread.
 fn main() -> ExitCode {
+    // `make dist` sets this feature for this crate alone.
+    if cfg!(target_feature = "crt-static") {
+        weft_worker::host::name_service::use_no_plugins();
+    }
     let argv: Vec<_> = std::env::args_os().collect();
     if argv.get(1).is_some_and(|word| word.to_string_lossy().starts_with("__container")) {
         return weft_worker::runtime::helper::main(argv.into_iter().skip(1));

@@ -1,0 +1,51 @@
+#!/bin/bash
+# Writes static programs, their Debian packages and SHA256SUMS to target/dist.
+#
+#   dist.sh [x86_64|aarch64]...    by default both, or on arm64 only that one
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+fail() { printf 'error: %s\nhint: %s\n' "$1" "$2" >&2; exit 1; }
+
+own=$(uname -m) built=${CARGO_TARGET_DIR:-target} dist=target/dist
+declare -A debian=([x86_64]=amd64 [aarch64]=arm64) wanted=()
+[ $# -gt 0 ] || set -- "$own" aarch64
+for name; do
+  case ${name,,} in
+    x86_64 | x86-64 | amd64) wanted[x86_64]=1 ;;
+    aarch64 | arm64) wanted[aarch64]=1 ;;
+    *) fail "unknown architecture $name" "x86_64 or aarch64" ;;
+  esac
+done
+[ "$own" = x86_64 ] || [ -z "${wanted[x86_64]:-}" ] || fail "cannot build for x86_64 on $own" "build on x86-64"
+# Before 2.34, even /etc/hosts and DNS are plugins.
+glibc=$(getconf GNU_LIBC_VERSION)
+dpkg --compare-versions "${glibc#* }" ge 2.34 ||
+  fail "a static program with $glibc resolves no names" "build on Debian 12, Ubuntu 22.04 or later"
+# Missing tools must show before the first long build.
+[ "$own" = aarch64 ] || [ -z "${wanted[aarch64]:-}" ] || deploy/cross.sh true
+
+# Only the last crate gets the flag, so the libraries are those of `make release`.
+build=(cargo rustc --locked --release --package weft --bin weft)
+static=(-- -C target-feature=+crt-static)
+# The packages of both architectures take their manual pages from this program.
+"${build[@]}" "${static[@]}"
+export NATIVE=$built/release/weft
+
+# A program of the other architecture may stay only if it is of the same source.
+cmp -s "$NATIVE" "$dist/weft-$own" || rm -rf $dist
+mkdir -p $dist
+for machine in x86_64 aarch64; do
+  [ -n "${wanted[$machine]:-}" ] || continue
+  target=$machine-unknown-linux-gnu program=$NATIVE
+  if [ "$machine" != "$own" ]; then
+    deploy/cross.sh "${build[@]}" --target "$target" "${static[@]}"
+    program=$built/$target/release/weft
+  fi
+  [[ ! $(readelf --dynamic --program-headers "$program") =~ NEEDED|INTERP ]] ||
+    fail "$program is not static" "readelf --dynamic shows the library that a crate has asked for"
+  install -m 0755 "$program" "$dist/weft-$machine"
+  deploy/deb.sh "$program" --variant static --target "$target" --output "$dist/weft-${debian[$machine]}.deb" >/dev/null
+  (cd $dist && sha256sum weft-* >SHA256SUMS)
+done
+ls -d $dist/*
