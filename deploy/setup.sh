@@ -5,7 +5,8 @@
 #   setup.sh deb    only tools for the Debian package
 #   setup.sh lint   tools for the demo and for lint.sh
 #   setup.sh lab    tools for the demo, labs with VMs and the tests
-#   setup.sh arm64  tools for the demo, to build for arm64, and to emulate it
+#   setup.sh cross  tools for the demo, and to build for arm64
+#   setup.sh arm64  the same, and to emulate it
 set -euo pipefail
 
 what=${1:-demo}
@@ -21,13 +22,14 @@ needs=(gcc:gcc make:make)
 # qemu and tools to unpack kernels and distributions, and Open vSwitch for tests in network namespaces.
 [ "$what" != lab ] || needs+=(
   qemu-system-x86_64:qemu-system-x86 dpkg-deb:dpkg ovs-vsctl:openvswitch-switch mmdebstrap:mmdebstrap
-  git:git dbus-daemon:dbus dhcpcd:dhcpcd-base ctr:containerd dockerd:docker.io
+  git:git ssh:openssh-client dbus-daemon:dbus dhcpcd:dhcpcd-base ctr:containerd dockerd:docker.io
   qemu-img:qemu-utils depmod:kmod curl:curl mke2fs:e2fsprogs docker-compose:docker-compose
 )
 # Ubuntu has Chromium only as a snap, which cannot run in the lab.
 if [ "$what" = lab ] && grep -qx ID=debian /etc/os-release; then needs+=(chromium:chromium); fi
 [ "$what" != lint ] || needs+=(shellcheck:shellcheck git:git)
-[ "$what" != arm64 ] || needs+=(aarch64-linux-gnu-gcc:gcc-aarch64-linux-gnu qemu-system-aarch64:qemu-system-arm)
+[ "$what" != arm64 ] || { needs+=(qemu-system-aarch64:qemu-system-arm); what=cross; }
+[ "$what" != cross ] || needs+=(aarch64-linux-gnu-gcc:gcc-aarch64-linux-gnu)
 # cargo-deb uses dpkg-shlibdeps to find the packages of shared libraries.
 [ "$what" = demo ] || [ "$what" = lint ] || needs+=(dpkg-shlibdeps:dpkg-dev strip:binutils)
 missing=()
@@ -38,7 +40,7 @@ done
 if [ "$what" != deb ] && [ -e /bin/busybox ] && ldd /bin/busybox >/dev/null 2>&1; then missing+=(busybox-static); fi
 # Rust needs the C library's development files for linking.
 [ -e /usr/include/stdio.h ] || missing+=(libc6-dev)
-[ "$what" != arm64 ] || [ -e /usr/aarch64-linux-gnu/include/stdio.h ] || missing+=(libc6-dev-arm64-cross)
+[ "$what" != cross ] || [ -e /usr/aarch64-linux-gnu/include/stdio.h ] || missing+=(libc6-dev-arm64-cross)
 [ "$what" = deb ] || python3 -c 'import venv, ensurepip' 2>/dev/null || missing+=(python3-venv)
 [ "$what" != lab ] || /usr/bin/python3 -c 'from docker import from_env' 2>/dev/null || missing+=(python3-docker)
 [ "$what" != lab ] || /usr/bin/python3 -c 'import dbus, gi, nftables' 2>/dev/null ||
@@ -94,6 +96,19 @@ if [ "$what" = lab ] && [ ! -d $etcd ]; then
   (cd "$downloads/etcd" && apt-get download -qq etcd-server etcd-client)
   "${root[@]}" find "$downloads/etcd" -name '*.deb' -exec dpkg-deb -x {} $etcd.new ';'
   "${root[@]}" mv $etcd.new $etcd
+fi
+# So are sshd and sudo, which only the hosts of tests get.
+logins=$clients/logins
+if [ "$what" = lab ] && [ ! -d $logins ]; then
+  mkdir -p "$downloads/logins/partial"
+  "${root[@]}" apt-get update -qq
+  "${root[@]}" apt-get install -y -qq --no-install-recommends --download-only -o APT::Sandbox::User=root \
+    -o "Dir::Cache::archives=$downloads/logins" openssh-server sudo </dev/null >/dev/null
+  "${root[@]}" mkdir -p $logins.new/usr
+  "${root[@]}" find "$downloads/logins" -name '*.deb' -exec dpkg-deb -x {} $logins.new ';'
+  # The users of this machine must not reach a sudo that gets no updates.
+  "${root[@]}" chmod 700 $logins.new
+  "${root[@]}" mv $logins.new $logins
 fi
 # Without PyPI or br_netfilter, the tests that need them fail and the others still run.
 python=$clients/python

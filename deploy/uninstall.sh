@@ -36,6 +36,7 @@ else
     [ ! -e "$kept" ] || echo "kept $kept; to remove it: rm -r $kept"
   done
 fi
+rm -rf "$root$prefix/bin/.weft-install"
 rm -f "$root$program" "$root$prefix"/share/man/man1/weft{,-*}.1 "$root$unit_dir/weft.service" \
   "$root$prefix/share/bash-completion/completions/weft" "$root$prefix"/share/zsh/*/_weft \
   "$root$prefix/share/fish/vendor_completions.d/weft.fish"

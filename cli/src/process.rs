@@ -13,6 +13,7 @@ use weft_image::auth::ConfigFile;
 use crate::{
     args::{
         Cli, Command, FormatArgs,
+        cluster::ClusterCommand,
         lab::LabArgs,
         network::NetworkCommand,
         plugin::PluginCommand,
@@ -55,6 +56,9 @@ pub fn run(argv: &[OsString], daemon: DaemonFlags) -> Result<Option<HostCommand>
             commands::dial_stdio::dial_stdio(&cli.connection.host)?;
         }
         Command::Logout(args) => block_on(async |context| commands::login::logout(&args, context))?,
+        Command::Cluster(ClusterCommand::Up(args)) => {
+            block_on(async |context| commands::servers::up::run(&args, context).await)?;
+        }
         Command::Context(command) => {
             block_on(async |context| contexts::run(command, cli.context, context).await)?;
         }
@@ -78,6 +82,9 @@ async fn execute(
     match command {
         Command::System(SystemCommand::Reset(args)) => {
             return Ok(Some(HostCommand::Reset(connection, args)));
+        }
+        Command::Cluster(ClusterCommand::Upgrade(args)) => {
+            commands::servers::upgrade::run(&connection, &args, context).await?;
         }
         Command::Stack(StackCommand::Config(args)) => {
             commands::stack::files::config(&args, context)?

@@ -217,10 +217,17 @@ impl Client {
 
     /// Returns a client of the daemon on this socket, which connects on first use.
     pub fn local(socket: &Path) -> Self {
-        let host = format!("unix://{}", socket.display());
+        Self::over(format!("unix://{}", socket.display()), weft_identity::inner_channel(socket))
+    }
+
+    /// Connects through a command of ssh that runs `weft system dial-stdio` for the daemon of `uri`.
+    pub async fn through(uri: &str, ssh: tokio::process::Command) -> Result<Self, Error> {
+        Ok(Self::over(uri.to_owned(), ssh::through(uri, ssh).await?))
+    }
+
+    fn over(host: String, channel: Channel) -> Self {
         let connection =
             Connection { host, tls_ca: None, tls_cert: None, tls_key: None, node: None };
-        let channel = weft_identity::inner_channel(socket);
         Self { channel, connection: Arc::new(connection), typed: None, node: TargetNode::default() }
     }
 

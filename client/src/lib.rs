@@ -16,3 +16,4 @@ pub mod text_file;
 pub use client::{Client, RETRY_FOR, TargetNode, request_id};
 pub use connection::{Connection, DEFAULT_HOST};
 pub use error::{Error, refusal};
+pub use ssh::Login;

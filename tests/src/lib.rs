@@ -16,6 +16,7 @@ pub use lab::{
     host::Host,
     netns::{enter, inside},
     registry::{ARCHITECTURE, MockRegistry, Registry},
+    servers::{Laptop, ssh_config},
     site::Site,
     snapshot::Snapshot,
     teardown,

@@ -11,6 +11,10 @@ use super::FormatArgs;
 
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
+    /// Install Weft on hosts through ssh, and make a cluster of them
+    Up(super::servers::UpArgs),
+    /// Upgrade Weft on the nodes through ssh, one at a time
+    Upgrade(super::servers::UpgradeArgs),
     /// Initialize a cluster
     Init(InitArgs),
     /// Join a cluster

@@ -24,6 +24,7 @@ pub mod rollout;
 pub mod run;
 pub mod runtime;
 pub mod secret;
+pub mod servers;
 pub mod service;
 pub mod stack;
 pub mod system;

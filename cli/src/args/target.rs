@@ -17,6 +17,13 @@ pub fn check(cli: &Cli, matches: &ArgMatches) -> Result {
     };
     let here = "the command acts only on the host that it runs on";
     if let Some(node) = cli.connection.node.as_deref().filter(|node| *node != OWN) {
+        if let Command::Cluster(ClusterCommand::Up(_) | ClusterCommand::Upgrade(_)) = cli.command {
+            return refuse(
+                "--node",
+                "the command logs in with ssh",
+                "name hosts as arguments".into(),
+            );
+        }
         let hint = format!("run it on node {node}, without --node");
         if is_local(&cli.command) || matches!(cli.command, Command::System(SystemCommand::Reset(_)))
         {
@@ -28,6 +35,10 @@ pub fn check(cli: &Cli, matches: &ArgMatches) -> Result {
     }
     // WEFT_CONTEXT is meant for other commands: a plugin inherits it from the user's shell.
     let typed = matches.value_source("context") == Some(ValueSource::CommandLine);
+    if typed && matches!(cli.command, Command::Cluster(ClusterCommand::Up(_))) {
+        let hint = "name a manager as the first host, and the context with --name".to_owned();
+        return refuse("--context", "the first host determines the cluster", hint);
+    }
     if typed && cli.context.as_deref() != Some(context::DEFAULT) && is_local(&cli.command) {
         return refuse("--context", here, "run it on that host, without --context".to_owned());
     }

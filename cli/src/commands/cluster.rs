@@ -29,6 +29,9 @@ use crate::{
 /// Runs a cluster command.
 pub async fn run(client: &Client, command: ClusterCommand, context: &mut Context<'_>) -> Result {
     match command {
+        ClusterCommand::Up(_) | ClusterCommand::Upgrade(_) => {
+            Err(CliError::refused("cluster", "this command makes its own connections"))
+        }
         ClusterCommand::Init(args) => init(client, args, context).await,
         ClusterCommand::Join(args) => join(client, args, context).await,
         ClusterCommand::JoinToken(args) => join_token(client, &args, context).await,

@@ -7,12 +7,13 @@ use std::{
 };
 
 use serde::{Deserialize, Serialize};
-use weft_client::{Connection, DEFAULT_HOST, text_file};
+use weft_client::{Connection, DEFAULT_HOST, Login, text_file};
 use weft_docker_types::{
     objects,
     row::{Columns, Row},
     text::escape::{shown, what},
 };
+use weft_install::Server;
 use weft_model::spec::{Field, check_name};
 
 use super::{Context, details};
@@ -37,6 +38,9 @@ objects! {
 struct Saved {
     current: Option<String>,
     contexts: BTreeMap<String, Endpoint>,
+    /// The last login for ssh to each node, by its ID.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    logins: BTreeMap<String, String>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -136,12 +140,10 @@ pub fn is_foreign(name: &str, description: &str) -> Result<bool> {
 /// Saves a context for `host` in a file, or removes it. One with another description is left alone.
 pub fn set_own(path: &Path, name: &str, description: &str, host: Option<&str>) -> Result {
     let failed = |source| CliError::io(path.display(), source);
-    let Some(dir) = path.parent().filter(|_| host.is_some() || path.exists()) else {
+    if host.is_none() && !path.exists() {
         return Ok(());
-    };
-    // Several labs may start or end at the same time.
-    let lock = fs::create_dir_all(dir).and_then(|()| fs::File::open(dir)).map_err(failed)?;
-    lock.lock().map_err(failed)?;
+    }
+    let _lock = lock(path).map_err(failed)?;
     let mut saved = Saved::load_from(path)?;
     let is_own = saved.contexts.get(name).map(|found| found.description == description);
     match (host, is_own) {
@@ -155,6 +157,57 @@ pub fn set_own(path: &Path, name: &str, description: &str, host: Option<&str>) -
         (None, Some(true)) => saved.remove(name, true)?,
     }
     saved.save_to(path).map_err(failed)
+}
+
+/// Several labs or clusters may start at the same time.
+fn lock(path: &Path) -> io::Result<fs::File> {
+    let dir = path.parent().unwrap_or(path);
+    let lock = fs::create_dir_all(dir).and_then(|()| fs::File::open(dir))?;
+    lock.lock().map(|()| lock)
+}
+
+/// Chooses the context for a cluster of these hosts: a new one, or one that leads to one of them.
+pub fn name_for(given: Option<&str>, servers: &[Server]) -> Result<String> {
+    let saved = Saved::load_from(&required_file()?)?;
+    let is_theirs = |endpoint: &Endpoint| {
+        let login = Login::of_uri(&endpoint.host);
+        login.is_some_and(|login| servers.iter().any(|server| server.name() == login.name()))
+    };
+    let mut names = saved.current.iter().chain(saved.contexts.keys());
+    let found = names.find(|name| saved.contexts.get(*name).is_some_and(is_theirs));
+    let first = servers[0].name().replace(['[', ']', ':'], "-");
+    let name = given.or(found.map(String::as_str)).unwrap_or(first.trim_matches('-'));
+    check_name(Field::ContextName, name).map_err(|why| CliError::usage("--name", why))?;
+    match saved.get(name) {
+        Ok(other) if !is_theirs(&other) => {
+            Err(CliError::refused(what("context", name), format!("it leads to {}", other.host))
+                .or_hint("choose another name with --name"))
+        }
+        _ => Ok(name.to_owned()),
+    }
+}
+
+/// Saves the logins of these nodes, and makes a context for a manager the current one.
+pub fn remember(servers: &[Server], current: Option<(&str, &Server)>) -> Result {
+    let path = required_file()?;
+    let failed = |source| CliError::io(path.display(), source);
+    let _lock = lock(&path).map_err(failed)?;
+    let mut saved = Saved::load_from(&path)?;
+    saved.logins.extend(servers.iter().map(|it| (it.info.node_id.clone(), it.login().to_string())));
+    if let Some((name, manager)) = current {
+        saved.contexts.entry(name.to_owned()).or_default().host = manager.uri();
+        saved.current = Some(name.to_owned());
+    }
+    saved.save_to(&path).map_err(failed)
+}
+
+/// Returns the logins that [`remember`] has saved, by the IDs of their nodes.
+pub fn logins() -> Result<BTreeMap<String, String>> {
+    Ok(Saved::load()?.logins)
+}
+
+pub fn required_file() -> Result<PathBuf> {
+    file().ok_or_else(|| CliError::refused("cannot save the contexts", "HOME is not set"))
 }
 
 /// Returns the user's file of contexts; `None` without a home directory.

@@ -45,6 +45,7 @@ pub mod run_spec;
 pub mod runtime;
 mod schedule;
 pub mod secret;
+pub mod servers;
 pub mod service;
 mod service_actions;
 mod service_plan;

@@ -17,6 +17,8 @@ pub const EXAMPLES: &[(&[&str], &str)] = &[
     (&["pull", "image pull"], "weft pull postgres:17"),
     (&["images", "image ls"], "weft images\nweft images -q --filter dangling=true"),
     (&["login"], "weft login -u deploy --password-stdin registry.example.com < password"),
+    (&["cluster up"], "weft cluster up root@a root@b me@c\nweft cluster up --plan root@a root@d"),
+    (&["cluster upgrade"], "weft cluster upgrade\nweft cluster upgrade --from dist root@a root@b"),
     (&["cluster init"], "weft cluster init\nweft cluster init --advertise-addr 192.0.2.10"),
     (&["cluster join"], "weft cluster join --token \"$TOKEN\" 192.0.2.10:2377"),
     (

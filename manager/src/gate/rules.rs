@@ -310,7 +310,7 @@ pub const RULES: &[Rule] = &[
     call("/weft.v1.AgentService/KillContainer", Callers::MANAGER, Node),
     stream("/weft.v1.AgentService/Exec", Callers::MANAGER, Node),
     call("/weft.v1.AgentService/Links", Callers::MANAGER_OR_LOCAL, Node),
-    call("/weft.v1.AgentService/Probe", Callers::MANAGER, Node),
+    call("/weft.v1.AgentService/Probe", Callers::MANAGER_OR_LOCAL, Node),
     call("/weft.v1.AgentService/Doctor", Callers::LOCAL, Node),
     call("/grpc.health.v1.Health/Check", Callers::KNOWN, Node),
     stream("/grpc.health.v1.Health/Watch", Callers::KNOWN, Node),

@@ -13,6 +13,7 @@ pub mod netns;
 mod plugin;
 pub mod registry;
 mod rootfs;
+pub mod servers;
 pub mod site;
 pub mod snapshot;
 mod switch;

@@ -10,6 +10,8 @@ mod certificates;
 mod closed;
 mod cloud_stack;
 mod cluster;
+mod cluster_up;
+mod cluster_upgrade;
 mod containers;
 mod credentials;
 mod demo;
