@@ -16,6 +16,7 @@ const FILES: &[&str] = &[
     "weft/v1/service_actions.proto",
     "weft/v1/container.proto",
     "weft/v1/image.proto",
+    "weft/v1/volume_backup.proto",
     "weft/v1/service_image.proto",
     "weft/v1/internal.proto",
     "weft/v1/address.proto",

@@ -29,6 +29,7 @@ use weft_proto::{
         service_service_client::ServiceServiceClient, stack_service_client::StackServiceClient,
         task_container_service_client::TaskContainerServiceClient,
         task_service_client::TaskServiceClient, trace_service_client::TraceServiceClient,
+        volume_backup_service_client::VolumeBackupServiceClient,
         volume_move_service_client::VolumeMoveServiceClient,
         volume_service_client::VolumeServiceClient, watch_service_client::WatchServiceClient,
     },
@@ -171,6 +172,7 @@ stubs! {
     layers -> ContainerLayerServiceClient;
     /// Volumes of the connected node.
     volumes -> VolumeServiceClient;
+    volume_backups -> VolumeBackupServiceClient;
     /// Managed plugins of the connected node.
     plugins -> PluginServiceClient;
     /// Attached external namespaces of the connected node.
@@ -213,6 +215,11 @@ impl Client {
     /// Returns whether calls that concern one node are forwarded to the one of `--node`.
     pub fn has_target_node(&self) -> bool {
         self.node.0.is_some()
+    }
+
+    /// Returns the name or ID of the node to which such calls are forwarded.
+    pub fn target_node(&self) -> Option<&str> {
+        self.node.0.as_ref()?.to_str().ok()
     }
 
     /// Returns a client of the daemon on this socket, which connects on first use.

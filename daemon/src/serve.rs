@@ -46,7 +46,9 @@ use weft_proto::v1::{
     plugin_service_server::PluginServiceServer,
     port_forward_service_server::PortForwardServiceServer,
     recovery_service_server::RecoveryServiceServer, runtime_service_server::RuntimeServiceServer,
-    trace_service_server::TraceServiceServer, volume_peer_service_server::VolumePeerServiceServer,
+    trace_service_server::TraceServiceServer,
+    volume_backup_service_server::VolumeBackupServiceServer,
+    volume_peer_service_server::VolumePeerServiceServer,
     volume_service_server::VolumeServiceServer,
 };
 use weft_worker::api::{
@@ -199,6 +201,7 @@ fn services(node: &Arc<Node>) -> (AuthorizationLayer, Routes) {
         .add_service(TraceServiceServer::new(Sources::from(&**node.worker())))
         .add_service(LocalFaultServiceServer::new(Sources::from(&**node.worker())))
         .add_service(PortForwardServiceServer::new(Sources::from(&**node.worker())))
+        .add_service(VolumeBackupServiceServer::new(Sources::from(&**node.worker())))
         .add_service(EventServiceServer::new(EventApi))
         .add_service(LocalNetworkServiceServer::new(NetworkApi::new(node.worker())))
         .add_service(ImageServiceServer::new(ImageApi::new(node.worker())))

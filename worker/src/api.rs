@@ -31,6 +31,7 @@ mod refusal;
 mod retries;
 mod runtime;
 mod trace;
+mod volume_backup;
 mod volume_peer;
 mod volumes;
 

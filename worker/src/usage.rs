@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use weft_image::digest::Digest;
 use weft_model::{State, spec::Mount};
-use weft_worker_runtime::{Error, Image, Runtime};
+use weft_worker_runtime::{Error, Image, Runtime, labels};
 
 /// Use by one container.
 #[derive(Clone, Debug, Default)]
 pub struct Use {
     pub container: String,
     pub name: String,
+    pub service: Option<String>,
     image: Option<Digest>,
     volumes: BTreeSet<String>,
 }
@@ -31,7 +32,9 @@ impl Usage {
                 Image::Rootfs(_) => None,
             };
             let (container, volumes) = (found.id.to_string(), volumes(&config.spec.mounts));
-            let one = Use { container: container.clone(), name: config.name, image, volumes };
+            let service = config.spec.labels.get(labels::SERVICE_NAME).cloned();
+            let one =
+                Use { container: container.clone(), name: config.name, service, image, volumes };
             all.insert(container, one);
         }
         for container in state.into_iter().flat_map(State::containers) {
@@ -39,6 +42,7 @@ impl Usage {
             let one = Use {
                 container: id.clone(),
                 name: spec.name.clone(),
+                service: None,
                 image: spec.container.image_id.parse().ok(),
                 volumes: volumes(&spec.container.mounts),
             };

@@ -1,5 +1,7 @@
 //! `weft volume ...`
 
+use std::path::PathBuf;
+
 use clap::{Args, Subcommand};
 use weft_docker_types::values;
 
@@ -17,6 +19,10 @@ pub enum VolumeCommand {
     /// Remove one or more volumes
     #[command(visible_alias = "remove")]
     Rm(VolumeRmArgs),
+    /// Write a consistent archive of a volume, which may be in use
+    Backup(VolumeBackupArgs),
+    /// Create a volume from an archive, or replace all its files
+    Restore(VolumeRestoreArgs),
     /// Remove unused volumes
     Prune(VolumePruneArgs),
     /// Make the tasks that mount a volume use its copy on a node
@@ -81,6 +87,39 @@ pub struct VolumeLsArgs {
     /// Display only the volumes that are bound to nodes of the cluster
     #[arg(long)]
     pub cluster: bool,
+    /// Include the volumes of all nodes, also with --quiet or --format
+    #[arg(long)]
+    pub all_nodes: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct VolumeBackupArgs {
+    /// Write to a file instead of standard output
+    #[arg(short, long, value_name = "FILE")]
+    pub output: Option<PathBuf>,
+    /// Stop the containers that write to the volume and start them again, instead of pausing them
+    #[arg(long)]
+    pub stop: bool,
+    /// Pause nothing and need no space on the node; files that change may be inconsistent
+    #[arg(long, conflicts_with = "stop")]
+    pub live: bool,
+    /// Do not compress with zstd; the default for a file whose name ends in .tar
+    #[arg(long)]
+    pub no_compress: bool,
+    /// Print only warnings and errors
+    #[arg(short, long)]
+    pub quiet: bool,
+    #[arg(value_name = "VOLUME")]
+    pub volume: String,
+}
+
+#[derive(Debug, Args)]
+pub struct VolumeRestoreArgs {
+    #[arg(value_name = "VOLUME")]
+    pub volume: String,
+    /// Archive of `weft volume backup` [default: standard input]
+    #[arg(value_name = "FILE")]
+    pub file: Option<PathBuf>,
 }
 
 #[derive(Debug, Args)]

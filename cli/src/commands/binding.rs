@@ -38,7 +38,13 @@ pub(super) async fn bind(
             CliError::refused(what, format!("node {node} has no such volume")).or_hint(hint)
         );
     }
-    let request = v1::BindVolumeRequest { name, node: found.id, force, request_id: request_id() };
+    let request = v1::BindVolumeRequest {
+        name,
+        node: found.id,
+        force,
+        check_only: false,
+        request_id: request_id(),
+    };
     let answer = call!(client, &what, bindings.bind(request));
     let notices = answer?.notices;
     context.line(&one_line(&args.volume))?;
@@ -68,15 +74,15 @@ pub(super) async fn list(client: &Client) -> Result<Vec<v1::VolumeBinding>> {
 pub(super) async fn list_if_known(
     client: &Client,
     context: &mut Context<'_>,
-) -> Result<Vec<v1::VolumeBinding>> {
+) -> Result<Option<Vec<v1::VolumeBinding>>> {
     let mut stub = client.bindings();
     match tokio::time::timeout(EXTRA_TIMEOUT, stub.list(v1::ListBindingsRequest {})).await {
-        Ok(Ok(answer)) => return Ok(answer.into_inner().bindings),
-        Ok(Err(status)) if status.code() != Code::Unavailable => return Ok(Vec::new()),
+        Ok(Ok(answer)) => return Ok(Some(answer.into_inner().bindings)),
+        Ok(Err(status)) if status.code() != Code::Unavailable => return Ok(None),
         Ok(Err(_)) | Err(_) => {}
     }
     let notice = "the managers do not answer; volumes on other nodes are not shown".to_owned();
-    print_notices(&[notice], context).map(|()| Vec::new())
+    print_notices(&[notice], context).map(|()| None)
 }
 
 /// Returns where the managers know a volume to be; nowhere if they cannot be asked.

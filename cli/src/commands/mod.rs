@@ -1,7 +1,8 @@
 //! Command implementations, one file per object type. A command gets a client, its arguments and
 //! its output streams, and does not depend on the process, so that tests can run it.
 
-pub mod attached;
+pub mod archive_file;
+mod attached;
 pub mod attachments;
 pub mod autolock;
 mod backup;
@@ -57,6 +58,8 @@ pub mod stats;
 pub mod terminal;
 pub mod trace;
 pub mod volume;
+mod volume_backup;
+mod volume_list;
 mod volume_move;
 
 use std::{future::Future, io::Write};

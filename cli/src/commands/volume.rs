@@ -1,20 +1,13 @@
 //! `weft volume ...`
 
-use std::collections::BTreeMap;
-
 use tonic::{Code, Status};
-use weft_client::{Client, call, once, request_id, status::is_forbidden};
+use weft_client::{Client, once, request_id, status::is_forbidden};
 use weft_docker_types::{
-    filter::Filters,
-    json::{
-        self as docker,
-        volume::{Binding, Volume},
-    },
+    json::volume::{Binding, Volume},
     text::{
         escape::{one_line, what},
         size::human,
     },
-    values::boolean,
 };
 use weft_operations::volumes::{get, remove};
 use weft_proto::{convert::status::hint_of, v1};
@@ -23,15 +16,13 @@ use super::{
     Context, binding, details,
     notices::{each_with_notices, print_notices},
     prune_filter::{Matching, print_removed},
-    style, terminal,
+    terminal, volume_backup, volume_list,
 };
 use crate::{
     args::volume::{
-        VolumeCommand, VolumeCreateArgs, VolumeInspectArgs, VolumeLsArgs, VolumePruneArgs,
-        VolumeRmArgs,
+        VolumeCommand, VolumeCreateArgs, VolumeInspectArgs, VolumePruneArgs, VolumeRmArgs,
     },
     error::{CliError, Result},
-    output::list,
 };
 
 /// Shown before the confirmation prompt.
@@ -44,9 +35,11 @@ const WARNING_ALL: &str =
 pub async fn run(client: &Client, command: VolumeCommand, context: &mut Context<'_>) -> Result {
     match command {
         VolumeCommand::Create(args) => create(client, args, context).await,
-        VolumeCommand::Ls(args) => ls(client, &args, context).await,
+        VolumeCommand::Ls(args) => volume_list::ls(client, &args, context).await,
         VolumeCommand::Inspect(args) => inspect_volumes(client, &args, context).await,
         VolumeCommand::Rm(args) => rm(client, &args, context).await,
+        VolumeCommand::Backup(args) => volume_backup::backup(client, &args, context).await,
+        VolumeCommand::Restore(args) => volume_backup::restore(client, &args, context).await,
         VolumeCommand::Prune(args) => prune(client, &args, context).await,
         VolumeCommand::Bind(args) => binding::bind(client, &args, context).await,
         VolumeCommand::Forget(args) => binding::forget(client, &args, context).await,
@@ -78,66 +71,6 @@ async fn create(client: &Client, args: VolumeCreateArgs, context: &mut Context<'
     let notice =
         format!("volume {} exists with other options or labels, and keeps them", volume.name);
     print_notices(&[notice], context)
-}
-
-async fn ls(client: &Client, args: &VolumeLsArgs, context: &mut Context<'_>) -> Result {
-    let VolumeLsArgs { list: args, cluster } = args;
-    let filters = Filters::new(&args.filters, &["dangling", "driver", "label", "name"])?;
-    filters.check("dangling", boolean)?;
-    let names = filters.pattern("name")?;
-    let asks_for = |field| args.format.as_deref().is_some_and(|format| format.contains(field));
-    // Sizes take time.
-    let sizes = asks_for(".Size");
-    let answer = call!(client, "volume ls", volumes.list(v1::ListVolumesRequest { sizes }))?;
-    // Scripts pass the names to commands that work on one node, so they get others only on request.
-    let is_table = !args.quiet && args.format.is_none() && !client.has_target_node();
-    let asks_for_bindings = *cluster || asks_for(".Node") || asks_for(".Services");
-    let bindings = match cluster {
-        true => binding::list(client).await?,
-        false if is_table || asks_for_bindings => binding::list_if_known(client, context).await?,
-        false => Vec::new(),
-    };
-    let columns = match asks_for_bindings || !bindings.is_empty() {
-        true => docker::volume::BOUND_COLUMNS,
-        false => docker::volume::COLUMNS,
-    };
-    print_notices(&answer.warnings, context)?;
-    let mut volumes = with_bindings(answer.volumes, bindings);
-    volumes.retain(|(volume, binding)| {
-        let is_dangling = volume.used_by.is_empty() && !volume.bound;
-        (binding.is_some() || !cluster)
-            && names.matches(&volume.name)
-            && filters.any("driver", |name| docker::volume::has_driver(volume, name))
-            && filters.labels("label", &volume.labels)
-            && filters.any("dangling", |value| boolean(value) == Ok(is_dangling))
-    });
-    volumes.sort_by(|(a, _), (b, _)| a.name.cmp(&b.name));
-    let row = |(volume, binding): &(v1::Volume, Option<v1::VolumeBinding>)| {
-        let is_here = !volume.mountpoint.is_empty() || binding.is_none();
-        let mut row = docker::volume::row(volume, sizes && is_here);
-        if columns.shown != docker::volume::COLUMNS.shown {
-            docker::volume::add_binding(&mut row, binding.as_ref());
-        }
-        row
-    };
-    list::print(columns, &volumes.iter().map(row).collect::<Vec<_>>(), style(args), context.out)
-}
-
-/// Returns the volumes of this node with their bindings, and those that are bound to other nodes.
-fn with_bindings(
-    own: Vec<v1::Volume>,
-    bindings: Vec<v1::VolumeBinding>,
-) -> Vec<(v1::Volume, Option<v1::VolumeBinding>)> {
-    let mut bindings: BTreeMap<_, _> =
-        bindings.into_iter().map(|it| (it.name.clone(), it)).collect();
-    let with_binding = |volume: v1::Volume| {
-        let binding = volume.bound.then(|| bindings.remove(&volume.name)).flatten();
-        (volume, binding)
-    };
-    let mut all: Vec<_> = own.into_iter().map(with_binding).collect();
-    let elsewhere = |(name, it)| (v1::Volume { name, bound: true, ..Default::default() }, Some(it));
-    all.extend(bindings.into_iter().map(elsewhere));
-    all
 }
 
 async fn inspect_volumes(

@@ -69,6 +69,9 @@ impl BindingService for Api {
             others.remove(&node.id);
             let notices = others.iter().map(|other| left_behind(state, name, *other)).collect();
             let mut commands = stop_users(state, name, Some(node.id), request.force)?;
+            if request.check_only {
+                return Ok((Vec::new(), v1::BindVolumeResponse { notices }));
+            }
             let (mark, markers) = (state.new_mark(VolumeStage::Adopted), BTreeSet::new());
             commands.push(Command::UnbindVolume { name: name.clone(), forget: others });
             commands.push(Command::BindVolume { name: name.clone(), node: node.id, mark, markers });

@@ -256,6 +256,8 @@ pub const RULES: &[Rule] = &[
     stream("/weft.v1.ContainerLayerService/Export", Callers::API, Named),
     call("/weft.v1.ContainerLayerService/Commit", Callers::API, Named),
     call("/weft.v1.ContainerLayerService/DiskUsage", Callers::READ, Named),
+    stream("/weft.v1.VolumeBackupService/Backup", Callers::API, Named),
+    stream("/weft.v1.VolumeBackupService/Restore", Callers::API, Named),
     call("/weft.v1.VolumeService/Create", Callers::API, Named),
     call("/weft.v1.VolumeService/List", Callers::READ, Named),
     call("/weft.v1.VolumeService/Get", Callers::READ, Named),

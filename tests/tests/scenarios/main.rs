@@ -85,5 +85,6 @@ mod updates;
 mod upgrade;
 mod user_namespace;
 mod vip;
+mod volume_backups;
 mod volume_moves;
 mod volumes;

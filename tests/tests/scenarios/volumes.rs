@@ -50,7 +50,7 @@ fn binding_outlives_its_service_and_ends_with_its_volume() {
     warns(&created, "stop-first, not start-first");
     sh("weft exec db.1 sh -c 'echo orders >/data/table'").ok();
     assert_eq!(sh(BINDINGS).ok(), "data n2 db");
-    assert!(sh("weft volume ls").ok().ends_with("data          n2        db"));
+    assert!(sh("weft volume ls").ok().ends_with("data          n2        7B        db"));
     assert_eq!(sh("weft volume ls -q").ok(), "", "scripts get the names of this node");
     sh("weft volume rm data").refused(1, &["it is on n2", "weft --node n2 volume rm data"]);
     sh("weft volume forget data").refused(1, &["in use by db.1 on n2", "--force"]);

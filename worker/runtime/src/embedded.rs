@@ -30,11 +30,13 @@ mod locks;
 mod options;
 mod plugins;
 mod runtime;
+mod suspend;
 mod trees;
 mod volumes;
 
 pub use config::EmbeddedConfig;
 pub use copy::Copying;
+pub use suspend::Suspended;
 
 /// How long a container may still write after its release has ended its watcher.
 const RELEASE_TIME: Duration = Duration::from_secs(1);
@@ -65,6 +67,8 @@ struct Inner {
     change_locks: locks::Locks,
     /// Locks held by a start, and by a copy that has mounted the layer: two overlays cannot share one.
     layer_locks: locks::Locks,
+    suspend_locks: locks::Locks,
+    volume_locks: suspend::VolumeLocks,
     /// Containers whose event `die` is still due.
     running: Mutex<BTreeSet<ContainerId>>,
 }
@@ -117,6 +121,8 @@ impl Embedded {
             port_conflicts: AtomicU64::new(0),
             change_locks: locks::Locks::default(),
             layer_locks: locks::Locks::default(),
+            suspend_locks: locks::Locks::default(),
+            volume_locks: suspend::VolumeLocks::default(),
             running: Mutex::default(),
         };
         Ok(Self { inner: Arc::new(inner) })
@@ -179,10 +185,11 @@ impl Embedded {
         self.inner.watchers.lock().unwrap_or_else(PoisonError::into_inner).contains_key(id)
     }
 
-    /// Restores the limits of a container that an earlier daemon started.
+    /// Restores the limits of a container that an earlier daemon started, and ends its suspension.
     async fn adopt(&self, id: &ContainerId) -> Result<(), Error> {
         let _guard = self.lock_changes(id).await;
         let layout = self.layout(id);
+        self.resume(id);
         self.blocking(move |inner| make::adopt(&layout, &inner.cgroups)).await
     }
 

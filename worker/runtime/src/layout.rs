@@ -76,6 +76,21 @@ impl Layout {
         self.run.join("env.json")
     }
 
+    /// Exists while Weft itself keeps the container frozen.
+    pub fn suspended(&self) -> PathBuf {
+        self.run.join("suspended")
+    }
+
+    /// Its time is that of the last thaw.
+    pub fn thawed(&self) -> PathBuf {
+        self.run.join("thawed")
+    }
+
+    /// Exists if a task was stopped for a backup.
+    pub fn interrupted(&self) -> PathBuf {
+        self.run.join("interrupted")
+    }
+
     pub fn status(&self) -> PathBuf {
         self.state.join("status")
     }

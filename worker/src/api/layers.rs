@@ -13,7 +13,7 @@ use weft_proto::{
     v1::{self, container_layer_service_server::ContainerLayerService},
     well_known::Timestamp,
 };
-use weft_worker_runtime::{self as runtime, ContainerConfig, Image};
+use weft_worker_runtime::{ContainerConfig, Image};
 
 use super::parts::{self, Answers};
 use super::refusal::{image_status, status};
@@ -70,16 +70,12 @@ impl LayerApi {
         let mut trees = self.trees(&container).await?;
         // A directory has no layers to build on.
         trees.image.take_if(|_| matches!(container.image, Image::Rootfs(_)));
-        let paused = pause
-            && match runtime.set_paused(&container.id, true).await {
-                Ok(()) => true,
-                Err(runtime::Error::NotRunning { .. } | runtime::Error::Paused { .. }) => false,
-                Err(error) => return Err(status(error)),
-            };
+        let suspended = match pause {
+            true => Some(runtime.suspend(&container.id).await.map_err(status)?),
+            false => None,
+        };
         let id = images.adding(move |store| Ok(store.commit_changes(&trees, commit)?)).await;
-        if paused && let Err(error) = runtime.set_paused(&container.id, false).await {
-            tracing::warn!(container = container.name, %error, "failed to resume the container after a commit");
-        }
+        drop(suspended);
         // The user may remove the only other copy of the files next.
         let synced = images.blocking(|store| Ok(store.sync()?)).await;
         synced.and(id).map_err(image_status)

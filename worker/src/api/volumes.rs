@@ -239,10 +239,13 @@ fn shown(
     size: u64,
 ) -> v1::Volume {
     let name = |one: &Use| one.name.clone();
+    let user = |one: &Use| one.service.clone().unwrap_or_else(|| name(one));
+    let users: BTreeSet<_> = usage.of_volume(&volume.name).map(user).collect();
     v1::Volume {
         anonymous: volume.is_anonymous(),
         bound: bound.contains(&volume.name),
         used_by: usage.of_volume(&volume.name).map(name).collect(),
+        users: users.into_iter().collect(),
         mountpoint: match volume.driver.is_empty() {
             true => volume.mountpoint.display().to_string(),
             false => details.mountpoint,
@@ -265,10 +268,14 @@ fn driver_status(error: DriverError) -> Status {
     }
 }
 
-fn status(error: Error) -> Status {
+pub(super) fn status(error: Error) -> Status {
     match &error {
         Error::Invalid(error) => invalid(error),
         Error::NotFound { .. } => Status::not_found(error.to_string()),
+        Error::NotLocal { name } => {
+            let hint = format!("use a container: weft run --rm -i -v {name}:/data busybox tar ...");
+            hinted(Code::FailedPrecondition, error.to_string(), Some(&hint))
+        }
         Error::Mounted { .. }
         | Error::Lost { .. }
         | Error::Outdated { .. }

@@ -126,7 +126,7 @@ impl Checks {
         }
     }
 
-    /// Returns `None` while the container is paused.
+    /// Returns `None` if a pause of the container has kept the probe from succeeding.
     async fn probe(&self) -> Option<Probe> {
         let started = SystemTime::now();
         let limit = or_default(self.spec.timeout, TIMEOUT);
@@ -136,6 +136,10 @@ impl Checks {
             Ok(Err(error)) => (NO_CODE, error.to_string()),
             Err(_) => (NO_CODE, format!("Health check exceeded timeout ({limit:?})")),
         };
+        let runtime = self.runtime.embedded();
+        if exit_code != 0 && runtime.is_some_and(|it| it.was_paused_since(&self.id, started)) {
+            return None;
+        }
         Some(Probe { started, finished: SystemTime::now(), exit_code, output })
     }
 

@@ -1,15 +1,12 @@
 //! `weft load` and `weft save`.
 
 use std::{
-    ffi::OsString,
-    fs::{self, File, OpenOptions},
+    fs::File,
     io::{self, IsTerminal as _, Read, Write},
-    os::unix::fs::OpenOptionsExt as _,
-    path::{Path, PathBuf},
+    path::PathBuf,
 };
 
-use tokio::sync::{mpsc, oneshot};
-use tokio_stream::wrappers::ReceiverStream;
+use tokio_stream::StreamExt as _;
 use tonic::{Response, Status, Streaming};
 use weft_client::Client;
 use weft_docker_types::{json::image::familiar, text::escape::one_line};
@@ -17,14 +14,12 @@ use weft_proto::v1;
 
 use crate::{
     args::image::{LoadArgs, SaveArgs},
-    commands::Context,
+    commands::{
+        Context,
+        archive_file::{OutputFile, upload},
+    },
     error::{CliError, Result},
 };
-
-/// Bytes of an archive per message. gRPC implementations accept 4 MiB by default.
-const PART_BYTES: u64 = 1024 * 1024;
-/// Maximum number of queued messages.
-const QUEUE: usize = 4;
 
 pub(super) async fn load(client: &Client, args: &LoadArgs, context: &mut Context<'_>) -> Result {
     let what = match &args.input {
@@ -42,22 +37,10 @@ pub(super) async fn load(client: &Client, args: &LoadArgs, context: &mut Context
         }
         None => Box::new(io::stdin()),
     };
-    let (to_daemon, requests) = mpsc::channel(QUEUE);
-    let (report, failure) = oneshot::channel();
-    std::thread::spawn(move || {
-        if let Err(error) = send_parts(input, &to_daemon) {
-            // The command may have ended.
-            let _ = report.send(error);
-            // Without `to_daemon` the stream would end, and the daemon would load a part of the
-            // archive. The thread ends with the process.
-            loop {
-                std::thread::park();
-            }
-        }
-    });
+    let (parts, failure) = upload(input);
     let mut stub = client.images();
     let loaded = tokio::select! {
-        answer = stub.load(ReceiverStream::new(requests)) => {
+        answer = stub.load(parts.map(|data| v1::LoadImagesRequest { data })) => {
             answer.map_err(|status| client.refused(&what, &status))?.into_inner()
         }
         Ok(source) = failure => return Err(CliError::io(what, source)),
@@ -71,20 +54,6 @@ pub(super) async fn load(client: &Client, args: &LoadArgs, context: &mut Context
         }
     }
     Ok(())
-}
-
-/// Sends the archive until its end, or until the daemon has answered.
-fn send_parts(
-    mut input: impl Read,
-    to_daemon: &mpsc::Sender<v1::LoadImagesRequest>,
-) -> io::Result<()> {
-    loop {
-        let mut data = Vec::new();
-        input.by_ref().take(PART_BYTES).read_to_end(&mut data)?;
-        if data.is_empty() || to_daemon.blocking_send(v1::LoadImagesRequest { data }).is_err() {
-            return Ok(());
-        }
-    }
 }
 
 pub(super) async fn save(client: &Client, args: SaveArgs, context: &mut Context<'_>) -> Result {
@@ -117,14 +86,9 @@ pub(super) async fn receive(
     };
     let what = format!("{command} {}", path.display());
     let failed = |source| CliError::io(&what, source);
-    // Devices and pipes are written to, regular files are replaced.
-    if fs::metadata(path).is_ok_and(|found| !found.is_file()) {
-        let mut file = OpenOptions::new().write(true).open(path).map_err(failed)?;
-        return archive.write(&what, &mut file).await;
-    }
-    let (mut file, unfinished) = Unfinished::create(path).map_err(failed)?;
-    archive.write(&what, &mut file).await?;
-    fs::rename(&unfinished.0, path).map_err(failed)
+    let mut output = OutputFile::create(path).map_err(failed)?;
+    archive.write(&what, &mut output.file).await?;
+    output.finish().map_err(failed)
 }
 
 struct Archive<'a> {
@@ -144,26 +108,5 @@ impl Archive<'_> {
             next = received.map_err(|status| self.client.refused(self.command, &status))?;
         }
         out.flush().map_err(failed)
-    }
-}
-
-/// The temporary path of a file that is not complete. The file is removed if it still has it.
-struct Unfinished(PathBuf);
-
-impl Unfinished {
-    fn create(target: &Path) -> io::Result<(File, Self)> {
-        let mut name = OsString::from(".");
-        name.push(target.file_name().unwrap_or_default());
-        name.push(format!(".{}", std::process::id()));
-        let path = target.with_file_name(name);
-        let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
-        Ok((file, Self(path)))
-    }
-}
-
-impl Drop for Unfinished {
-    fn drop(&mut self) {
-        // A complete file has another name.
-        let _ = fs::remove_file(&self.0);
     }
 }

@@ -30,6 +30,7 @@ from .v1 import (
     service_image_pb2_grpc,
     stack_pb2_grpc,
     trace_pb2_grpc,
+    volume_backup_pb2_grpc,
     volume_move_pb2_grpc,
 )
 
@@ -89,6 +90,7 @@ class Client:
         self.attachments = api_pb2_grpc.AttachmentServiceStub(channel)
         self.images = image_pb2_grpc.ImageServiceStub(channel)
         self.volumes = image_pb2_grpc.VolumeServiceStub(channel)
+        self.volume_backups = volume_backup_pb2_grpc.VolumeBackupServiceStub(channel)
         self.plugins = plugin_pb2_grpc.PluginServiceStub(channel)
         self.events = container_pb2_grpc.EventServiceStub(channel)
         self.traces = trace_pb2_grpc.TraceServiceStub(channel)

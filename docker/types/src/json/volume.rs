@@ -32,26 +32,47 @@ pub const COLUMNS: Columns = Columns {
     id: "Name",
 };
 
-/// `weft volume ls` in a cluster with bound volumes.
-pub const BOUND_COLUMNS: Columns = Columns {
+/// `weft volume ls` on a manager.
+pub const CLUSTER_COLUMNS: Columns = Columns {
     shown: &[
         ("Driver", "DRIVER"),
         ("Name", "VOLUME NAME"),
         ("Node", "NODE"),
-        ("Services", "SERVICES"),
+        ("Size", "SIZE"),
+        ("UsedBy", "USED BY"),
     ],
-    ..COLUMNS
+    more: &[
+        ("Availability", "AVAILABILITY"),
+        ("Group", "GROUP"),
+        ("Labels", "LABELS"),
+        ("Links", "LINKS"),
+        ("Mountpoint", "MOUNTPOINT"),
+        ("Scope", "SCOPE"),
+        ("Services", "SERVICES"),
+        ("Status", "STATUS"),
+    ],
+    id: "Name",
 };
 
-/// Adds the fields of a volume's binding to its row; they are empty without one.
-pub fn add_binding(row: &mut Row, binding: Option<&v1::VolumeBinding>) {
-    let v1::VolumeBinding { node_hostname, node_state, services, .. } =
-        binding.cloned().unwrap_or_default();
-    if binding.is_some() && node_state != "ready" {
-        row.table.insert("Node".into(), format!("{node_hostname} ({node_state})"));
+/// Adds the node of a volume and its users to its row.
+pub fn add_place(
+    row: &mut Row,
+    volume: &v1::Volume,
+    node: &str,
+    binding: Option<&v1::VolumeBinding>,
+) {
+    if let Some(binding) = binding.filter(|it| it.node_state != "ready") {
+        row.table.insert("Node".into(), format!("{node} ({})", binding.node_state));
     }
-    row.fields.insert("Node".into(), node_hostname.into());
+    let services = binding.map_or(&[][..], |binding| &binding.services);
+    // Nodes before 0.3.0 name only containers.
+    let known = if volume.users.is_empty() { &volume.used_by } else { &volume.users };
+    let mut users = [services, known].concat();
+    users.sort();
+    users.dedup();
+    row.fields.insert("Node".into(), node.into());
     row.fields.insert("Services".into(), services.join(",").into());
+    row.fields.insert("UsedBy".into(), users.join(",").into());
 }
 
 /// Formats a volume as a row. `sized` is whether its size is known.

@@ -14,6 +14,7 @@ mod lab;
 mod node;
 mod schedule;
 pub mod state;
+mod volume;
 mod wire;
 
 /// Function that accepts any bytes and returns if all guarantees hold.
@@ -35,6 +36,8 @@ pub const ALL: &[(&str, Target)] = &[
     ("image_archive", image::archive),
     ("image_recipe", image::recipe),
     ("image_texts", image::texts),
+    ("volume_copy", volume::copy),
+    ("volume_archive", volume::archive),
     ("netlink", kernel::netlink),
     ("ovs", kernel::switches),
     ("proc", kernel::proc),

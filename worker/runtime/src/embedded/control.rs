@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use weft_model::spec::ContainerSpec;
 use weft_proto::v1::ContainerStats;
 
-use super::Embedded;
+use super::{Embedded, suspend::thaw};
 use crate::cgroup::{self, Parents};
 use crate::{ContainerId, Error, layout::Layout, pid, shim::Shim, stored::StoredContainer};
 
@@ -21,8 +21,10 @@ impl Embedded {
             let name = config.name;
             return Err(if paused { Error::Paused { name } } else { Error::NotPaused { name } });
         }
-        self.blocking(move |_| {
-            applied.freeze(paused).map_err(Error::os("cannot freeze or thaw the container"))
+        let layout = self.layout(id);
+        self.blocking(move |_| match paused {
+            true => applied.freeze(true).map_err(Error::os("cannot freeze the container")),
+            false => thaw(&applied, &layout),
         })
         .await?;
         self.announce(id, if paused { "pause" } else { "unpause" }, &[]);
@@ -35,7 +37,7 @@ impl Embedded {
         let ends =
             signal == libc::SIGKILL || signal == config.spec.stop_signal.unwrap_or(libc::SIGTERM);
         if ends && applied.is_frozen() {
-            applied.freeze(false).map_err(Error::os("cannot thaw the container"))?;
+            thaw(&applied, &self.layout(id))?;
         }
         Ok(())
     }
@@ -87,7 +89,7 @@ impl Embedded {
         self.kept_running(id).map(|kept| kept.applied.counters()).unwrap_or_default()
     }
 
-    fn kept_running(&self, id: &ContainerId) -> Result<StoredContainer, Error> {
+    pub(super) fn kept_running(&self, id: &ContainerId) -> Result<StoredContainer, Error> {
         pid::running_pid(&self.layout(id)).ok_or_else(|| Error::NotRunning { id: id.clone() })?;
         self.kept(id)
     }

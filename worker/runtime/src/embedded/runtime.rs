@@ -110,6 +110,7 @@ impl Runtime for Embedded {
         let layout = self.exists(id)?;
         let kept = self.kept(id)?;
         crate::failpoint!("container.start.begun");
+        let _volumes = self.inner.volume_locks.share(&kept.config.spec.mounts).await;
         let _layer = self.inner.layer_locks.lock(id).await;
         copy::take_staged(&layout)?;
         let oom = kept.applied.oom_file.map_or_else(Vec::new, |p| p.into_os_string().into_vec());

@@ -18,12 +18,13 @@ mod mark;
 mod moving;
 mod of_plugins;
 mod record;
+mod scratch;
 mod summary;
 
 use std::collections::BTreeMap;
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
@@ -34,6 +35,7 @@ pub(crate) use copy::attributes as copy_attributes;
 pub use mark::bound;
 pub use of_plugins::PluginMount;
 pub use record::Record;
+pub use scratch::Scratch;
 
 /// Label of volumes that were created without a name (Docker's).
 pub const ANONYMOUS: &str = "com.docker.volume.anonymous";
@@ -79,6 +81,8 @@ pub enum Error {
          weft volume bind {name} NODE"
     )]
     Outdated { name: String },
+    #[error("the files of volume {name} belong to a plugin or another file system")]
+    NotLocal { name: String },
     #[error("volume {name} is not mounted by its plugin")]
     NotMounted { name: String },
 }
@@ -124,6 +128,12 @@ impl Volume {
     /// Whether its files are in memory, and last only while a container runs.
     pub fn is_tmpfs(&self) -> bool {
         self.driver.is_empty() && self.options.get("type").is_some_and(|kind| kind == "tmpfs")
+    }
+
+    /// Checks that its files are in `mountpoint`, also while no container has it.
+    pub fn check_local(&self) -> Result<(), Error> {
+        let is_local = self.driver.is_empty() && self.options.is_empty();
+        if is_local { Ok(()) } else { Err(Error::NotLocal { name: self.name.clone() }) }
     }
 
     /// Returns the name of its driver as users see it.
@@ -175,18 +185,14 @@ impl Volumes {
     /// # Errors
     /// If the disk fails.
     pub fn create_new(&self, name: &str, record: &Record) -> Result<(), Error> {
-        let private = |path: &Path| DirBuilder::new().recursive(true).mode(0o700).create(path);
-        private(&self.directory).map_err(failed("create", &self.directory))?;
-        // No name of a volume begins with a dot.
-        let new = Removed(self.directory.join(format!(".{}.new", random_name())));
-        let data = new.0.join(DATA);
-        private(&data).map_err(failed("create", &data))?;
+        let new = self.scratch()?;
+        let data = new.data();
         // The umask of this process may have removed permissions.
         fs::set_permissions(&data, fs::Permissions::from_mode(0o755))
             .map_err(failed("set the mode of", &data))?;
-        record.save(&new.0.join(RECORD))?;
+        record.save(&new.path().join(RECORD))?;
         let path = self.directory.join(name);
-        match fs::rename(&new.0, &path) {
+        match fs::rename(new.path(), &path) {
             // Another call was first.
             Err(_) if path.exists() => Ok(()),
             renamed => {

@@ -28,6 +28,11 @@ impl TaskOutcome {
         Self::new(TaskState::Shutdown, "shutdown", String::new())
     }
 
+    /// Like every requested stop, it is followed by a new task at once, whatever the restart policy.
+    pub(super) fn stopped_for_backup(self) -> Self {
+        Self { message: "stopped for a backup", exit_code: self.exit_code, ..Self::shutdown() }
+    }
+
     /// Returns the result of a task that a shutdown or a power cut of its host has ended. Its exit
     /// code only tells how it reacts to the stop signal.
     pub(super) fn interrupted(was_wanted: bool) -> Self {

@@ -51,7 +51,10 @@ pub(super) async fn run(
                 is_reported: false,
                 stopped: None,
             };
-            let end = owner.run(found).await;
+            let mut end = owner.run(found).await;
+            if driver.context.runtime.embedded().is_some_and(|it| it.was_interrupted(&driver.id)) {
+                end = end.stopped_for_backup();
+            }
             owner.end(end).await;
         }
         None => driver.disconnect().await,

@@ -1,0 +1,300 @@
+//! `weft volume backup` and `weft volume restore`.
+
+use std::{
+    fs::File,
+    io::{self, IsTerminal as _, Read},
+    path::Path,
+    pin::pin,
+    time::Duration,
+};
+
+use tokio::sync::watch;
+use tokio_stream::StreamExt as _;
+use tonic::Code;
+use weft_client::{Client, call, request_id, retry};
+use weft_docker_types::text::{
+    escape::{one_line, what},
+    size::human,
+};
+use weft_proto::v1::{self, backup_volume_response::Part};
+
+use super::{
+    Context,
+    archive_file::{OutputFile, upload},
+    image::progress::Printer,
+    input::{SignalEvent, Signals},
+    node,
+    notices::print_notices,
+};
+use crate::{
+    args::volume::{VolumeBackupArgs, VolumeRestoreArgs},
+    error::{CliError, Result},
+};
+
+pub(super) async fn backup(
+    client: &Client,
+    args: &VolumeBackupArgs,
+    context: &mut Context<'_>,
+) -> Result {
+    let (name, what) = (&args.volume, what("volume backup", &args.volume));
+    let path = args.output.as_deref().filter(|path| *path != Path::new("-"));
+    if path.is_none() && context.terminal.out {
+        let hint = format!("write to a file: weft volume backup {name} -o {name}.tar.zst");
+        return Err(CliError::refused(what, "the output is a terminal").or_hint(hint));
+    }
+    let client = match client.has_target_node() {
+        true => client.clone(),
+        false => match locate(client, &what, name).await {
+            Ok(found) => holder(client, &what, name, &found).await?,
+            // A broken cluster is a reason for a backup. The daemon warns if its copy is an old one.
+            Err(error) => local(client, name).await.map(|_| client.clone()).ok_or(error)?,
+        },
+    };
+    let mode = match (args.stop, args.live) {
+        (true, _) => v1::BackupMode::Stop,
+        (_, true) => v1::BackupMode::Live,
+        _ => v1::BackupMode::Unspecified,
+    };
+    let is_tar = path.and_then(Path::extension).is_some_and(|it| it.eq_ignore_ascii_case("tar"));
+    let uncompressed = args.no_compress || is_tar;
+    let request = v1::BackupVolumeRequest { name: name.clone(), mode: mode.into(), uncompressed };
+    // First, so that nothing is paused for a file that cannot be written.
+    let create =
+        |path| OutputFile::create(path).map_err(|error| CliError::io(path.display(), error));
+    let file = path.map(create).transpose()?;
+    // A write to a pipe may block, and then only the default action of a signal ends the command.
+    let is_regular = file.as_ref().is_some_and(OutputFile::is_regular);
+    let mut signals =
+        if is_regular { Signals::terminating(false)? } else { Signals::all(false, false)? };
+    context.terminal.err &= !args.quiet;
+    let summary = tokio::select! {
+        summary = download(&client, &what, request, file, context) => summary?,
+        SignalEvent::Signal(number) = signals.next() => return Err(CliError::Exit(128 + number as u8)),
+    };
+    print_notices(&summary.notices, context)?;
+    if !args.quiet {
+        writeln!(context.err, "{}", describe(&summary, mode))?;
+    }
+    Ok(())
+}
+
+async fn download(
+    client: &Client,
+    what: &str,
+    request: v1::BackupVolumeRequest,
+    mut file: Option<OutputFile>,
+    context: &mut Context<'_>,
+) -> Result<v1::BackupSummary> {
+    let mut bar = Bar::new(&request.name, context);
+    let failed = |status| client.refused(what, &status);
+    // Not an I/O error, because for those a closed pipe counts as success.
+    let unwritten = |error| CliError::refused(what, format!("cannot write the archive: {error}"));
+    let mut parts = client.volume_backups().backup(request).await.map_err(failed)?.into_inner();
+    while let Some(message) = parts.message().await.map_err(failed)? {
+        match (message.part, &mut file) {
+            (Some(Part::Data(data)), Some(to)) => {
+                io::Write::write_all(&mut to.file, &data).map_err(unwritten)?
+            }
+            (Some(Part::Data(data)), None) => context.out.write_all(&data).map_err(unwritten)?,
+            (Some(Part::Progress(it)), _) => bar.show(&it.step, it.current, it.total, context)?,
+            (Some(Part::Summary(summary)), file) => {
+                let done =
+                    file.as_ref().map_or_else(|| context.out.flush(), OutputFile::finish_synced);
+                done.map_err(unwritten)?;
+                return bar.show("Done", 0, 0, context).map(|()| summary);
+            }
+            (None, _) => {}
+        }
+    }
+    Err(CliError::refused(what, "the archive is incomplete"))
+}
+
+fn describe(summary: &v1::BackupSummary, mode: v1::BackupMode) -> String {
+    let size = amount(summary.bytes, summary.files);
+    let verb = match summary.interrupted.len() {
+        0 => return format!("{size}."),
+        1 => "was",
+        _ => "were",
+    };
+    let names = one_line(&summary.interrupted.join(", "));
+    // Without a time, because the node does not see when the next task is ready.
+    if mode == v1::BackupMode::Stop {
+        return format!("{names} {verb} stopped for the last changes. {size}.");
+    }
+    let time = summary.interruption.and_then(|it| Duration::try_from(it).ok()).unwrap_or_default();
+    format!("{names} {verb} paused for {:.2}s. {size}.", time.as_secs_f64())
+}
+
+fn amount(bytes: u64, files: u64) -> String {
+    format!("{}, {files} {}", human(bytes), if files == 1 { "file" } else { "files" })
+}
+
+pub(super) async fn restore(
+    client: &Client,
+    args: &VolumeRestoreArgs,
+    context: &mut Context<'_>,
+) -> Result {
+    let (name, what) = (&args.volume, what("volume restore", &args.volume));
+    let (input, total) = open(&what, args.file.as_deref())?;
+    let found = locate(client, &what, name).await?;
+    let is_lost = found.binding.as_ref().is_some_and(is_lost);
+    let target = match client.has_target_node() || is_lost {
+        true => client.clone(),
+        false => holder(client, &what, name, &found).await?,
+    };
+    let (node, hostname) = identify(&target, &what).await?;
+    let elsewhere = found.binding.filter(|binding| binding.node_id != node);
+    let bind = |check_only| v1::BindVolumeRequest {
+        name: name.clone(),
+        node: node.clone(),
+        force: false,
+        check_only,
+        request_id: request_id(),
+    };
+    if let Some(binding) = &elsewhere {
+        retry!(client, bindings.bind(bind(true))).await.map_err(|status| match status.code() {
+            // Its own hint is for `volume bind`.
+            Code::FailedPrecondition if !is_lost && !binding.services.is_empty() => {
+                let hint =
+                    format!("stop it first: weft service scale {}=0", binding.services.join("=0 "));
+                CliError::refused(&what, status.message()).or_hint(hint)
+            }
+            _ => client.refused(&what, &status).into(),
+        })?;
+    }
+    let restored = send(&target, &what, name, (input, total), context).await?;
+    if elsewhere.is_some() {
+        let bound = retry!(client, bindings.bind(bind(false))).await.map_err(|status| {
+            let why = format!("it is on {hostname}, but not bound there: {}", status.message());
+            CliError::refused(&what, why).or_hint(format!("weft volume bind {name} {hostname}"))
+        })?;
+        print_notices(&bound.notices, context)?;
+    }
+    let size = amount(restored.bytes, restored.files);
+    context.line(&one_line(&format!("Restored {name} on {hostname}: {size}.")))
+}
+
+/// An archive and its length; 0 if that is unknown.
+type Input = (Box<dyn Read + Send>, u64);
+
+fn open(what: &str, path: Option<&Path>) -> Result<Input> {
+    let Some(path) = path.filter(|path| *path != Path::new("-")) else {
+        if io::stdin().is_terminal() {
+            let hint = "weft volume restore VOLUME FILE";
+            return Err(CliError::refused(what, "the input is a terminal").or_hint(hint));
+        }
+        return Ok((Box::new(io::stdin()), 0));
+    };
+    let file = File::open(path).map_err(|error| CliError::io(path.display(), error))?;
+    let length = file.metadata().map_or(0, |meta| meta.len());
+    Ok((Box::new(file), length))
+}
+
+async fn send(
+    client: &Client,
+    what: &str,
+    name: &str,
+    (input, total): Input,
+    context: &mut Context<'_>,
+) -> Result<v1::RestoreVolumeResponse> {
+    let ((parts, mut failure), (count, mut sent)) = (upload(input), watch::channel(0));
+    let first = v1::RestoreVolumeRequest { name: name.to_owned(), data: Vec::new() };
+    let parts = parts.map(move |data| {
+        count.send_modify(|sent| *sent += data.len() as u64);
+        v1::RestoreVolumeRequest { name: String::new(), data }
+    });
+    let (mut stub, mut bar) = (client.volume_backups(), Bar::new(name, context));
+    let mut call = pin!(stub.restore(tokio_stream::once(first).chain(parts)));
+    loop {
+        tokio::select! {
+            answer = &mut call => {
+                let answer = answer.map_err(|status| client.refused(what, &status))?;
+                return bar.show("Done", 0, 0, context).map(|()| answer.into_inner());
+            }
+            Ok(error) = &mut failure, if !failure.is_terminated() => {
+                return Err(CliError::refused(what, format!("cannot read the archive: {error}")));
+            }
+            Ok(()) = sent.changed() => {
+                let current = *sent.borrow();
+                bar.show("Unpacking", current, total, context)?;
+            }
+        }
+    }
+}
+
+/// Returns where the managers know a volume to be; nowhere if the daemon is not one of them.
+async fn locate(client: &Client, what: &str, name: &str) -> Result<v1::LocateVolumeResponse> {
+    match retry!(client, bindings.locate(v1::LocateVolumeRequest { name: name.to_owned() })).await {
+        // This node's copy may be an old one, unless it is bound.
+        Err(status) if status.code() == Code::Unavailable => match local(client, name).await {
+            Some(volume) if volume.bound => Ok(v1::LocateVolumeResponse::default()),
+            _ => Err(client.refused(what, &status).into()),
+        },
+        answer => Ok(answer.unwrap_or_default()),
+    }
+}
+
+async fn local(client: &Client, name: &str) -> Option<v1::Volume> {
+    let listed = client.volumes().list(v1::ListVolumesRequest { sizes: false }).await.ok()?;
+    listed.into_inner().volumes.into_iter().find(|volume| volume.name == name)
+}
+
+/// Returns a client for the node that has a volume.
+async fn holder(
+    client: &Client,
+    what: &str,
+    name: &str,
+    found: &v1::LocateVolumeResponse,
+) -> Result<Client> {
+    match (&found.binding, &found.nodes[..]) {
+        (Some(it), _) if is_lost(it) => {
+            let why = format!("it is on {}, which is {}", it.node_hostname, it.node_state);
+            Err(CliError::refused(what, why).or_hint("weft node ls"))
+        }
+        (Some(binding), _) => Ok(client.on_node(&binding.node_id)),
+        (None, nodes) if nodes.is_empty() || local(client, name).await.is_some() => {
+            Ok(client.clone())
+        }
+        (None, [only]) => Ok(client.on_node(&node::get_node(client, only).await?.id)),
+        (None, nodes) => {
+            let why = format!("several nodes have a volume of that name: {}", nodes.join(", "));
+            Err(CliError::refused(what, why).or_hint("choose one with --node"))
+        }
+    }
+}
+
+fn is_lost(binding: &v1::VolumeBinding) -> bool {
+    matches!(binding.node_state.as_str(), "down" | "removed")
+}
+
+/// Returns the ID and the name of the node that gets a client's calls.
+async fn identify(client: &Client, what: &str) -> Result<(String, String)> {
+    match client.target_node() {
+        Some(name) => node::get_node(client, name).await.map(|node| (node.id, node.hostname)),
+        None => {
+            let info = call!(client, what, cluster.info(v1::InfoRequest::default()))?;
+            Ok((info.node_id, info.hostname))
+        }
+    }
+}
+
+/// A line of progress, only on a terminal.
+struct Bar {
+    volume: String,
+    printer: Option<Printer>,
+}
+
+impl Bar {
+    fn new(volume: &str, context: &Context<'_>) -> Self {
+        Self {
+            volume: volume.to_owned(),
+            printer: context.terminal.err.then(|| Printer::new(true)),
+        }
+    }
+
+    fn show(&mut self, step: &str, current: u64, total: u64, context: &mut Context<'_>) -> Result {
+        let Some(printer) = &mut self.printer else { return Ok(()) };
+        let (layer, state) = (self.volume.clone(), step.to_owned());
+        printer.update(v1::LayerProgress { layer, state, current, total }, context.err)
+    }
+}

@@ -1,0 +1,136 @@
+//! Backups of volumes: what they do to containers, and what a failed one leaves behind.
+
+mod postgres;
+
+use std::time::Duration;
+
+use weft_tests::{Lab, eventually};
+
+use super::secrets::shell;
+
+const TIMEOUT: Duration = Duration::from_secs(90);
+/// Leaves a line in the volume at each start and orderly stop.
+const WITNESS: &str =
+    "sh -c 'trap \"echo down >>/data/$0; exit\" TERM; echo up >>/data/$0; sleep 1000 & wait'";
+
+#[track_caller]
+fn shows(lab: &Lab, script: &str, expected: &str) {
+    eventually(&format!("{script} shows {expected}"), TIMEOUT, || {
+        shell(lab, 1, script).is(expected)
+    });
+}
+
+#[track_caller]
+fn has_no_leftovers(lab: &Lab) {
+    let volumes = lab.host(1).state_dir().join("volumes");
+    shows(lab, &format!("find {} . -maxdepth 1 -name '.*.*'", volumes.display()), "");
+}
+
+#[test]
+fn refused_backups_and_restores_change_nothing() {
+    let lab = Lab::new("backups-refused", 1);
+    let sh = |script: &str| shell(&lab, 1, script);
+    let volumes = lab.host(1).state_dir().join("volumes").display().to_string();
+    sh(&format!("mkdir -p {volumes}; mount -t tmpfs -o size=30m none {volumes}")).ok();
+    lab.host(1).start();
+    let data = format!("{volumes}/data/_data");
+    sh(&format!(
+        "weft volume create --label team=shop data; head -c 9000000 /dev/urandom >{data}/table
+         weft volume backup data -o good; weft volume backup data -o plain.tar; cp good kept
+         echo later >{data}/later"
+    ))
+    .ok();
+    assert_eq!(sh("stat -c %a good; tar -t data/table <plain.tar").ok(), "600\ndata/table");
+
+    sh("head -c -1 good | weft volume restore data").refused(1, &["incomplete"]);
+    sh("weft volume restore new /dev/null").refused(1, &["incomplete"]);
+    for file in ["good", "plain.tar"] {
+        sh(&format!("cp {file} bad; echo damage | dd of=bad seek=999 conv=notrunc status=none"))
+            .ok();
+        sh("weft volume restore data bad").refused(1, &["damaged", "nothing was changed"]);
+    }
+    sh("tar -cf other good; weft volume restore data other").refused(1, &["not a backup"]);
+    sh("weft volume restore data .").refused(1, &["cannot read the archive"]);
+    sh("weft volume restore ../data good").refused(1, &["name"]);
+    sh("weft volume backup missing -o good").refused(1, &["no such volume"]);
+    sh("weft volume backup data -o /dev/full").refused(1, &["No space left"]);
+    assert_eq!(sh("(weft volume backup data || echo $? >code) | true; cat code").ok(), "1");
+    sh("weft volume create -o type=tmpfs -o device=tmpfs far").ok();
+    sh("weft volume backup far -o good").refused(1, &["another file system"]);
+    sh("weft volume restore far good").refused(1, &["another file system"]);
+    has_no_leftovers(&lab);
+
+    sh(&format!("head -c 15000000 /dev/zero >{data}/ballast")).ok();
+    sh("weft volume backup data -o good").refused(1, &["not enough space", "--live"]);
+    sh("weft volume restore data good").refused(1, &["not enough space"]);
+    sh(&format!("weft volume backup --live data >/dev/null; rm {data}/ballast; cmp good kept"))
+        .ok();
+    assert_eq!(sh(&format!("weft volume ls -q; ls {data}")).ok(), "data\nfar\nlater\ntable");
+
+    sh("weft volume restore data plain.tar; weft volume backup data | weft volume restore copy")
+        .ok();
+    sh(&format!("cmp {data}/table {volumes}/copy/_data/table")).ok();
+    assert_eq!(sh(&format!("ls {data}; weft volume ls -qf label=team")).ok(), "table\ncopy\ndata");
+    has_no_leftovers(&lab);
+}
+
+#[test]
+fn containers_are_as_before_after_a_backup_or_a_crash_in_one() {
+    let lab = Lab::alone("backups-crash", 1);
+    let (host, sh) = (lab.host(1), |script: &str| shell(&lab, 1, script));
+    sh("for name in busy paused stopped; do weft run -d --name $name -v data:/data $IMAGE sleep 1000; done
+        weft run -d --name reader -v data:/data:ro $IMAGE sleep 1000
+        weft pause paused; weft stop -t 0 stopped")
+    .ok();
+    let states = "weft inspect -f '{{.State.Status}}' busy paused stopped";
+    assert!(sh("weft volume backup data -o first 2>&1").ok().starts_with("busy was paused for"));
+    assert_eq!(sh(states).ok(), "running\npaused\nexited");
+    sh("weft volume restore data first").refused(1, &["in use by", "weft stop"]);
+
+    let crash = |point: &str, command: &str| {
+        host.stop();
+        host.start_dying_at(point);
+        assert_ne!(sh(command).code, 0);
+        eventually("the daemon dies", TIMEOUT, || {
+            host.has_died().then_some(()).ok_or(String::new())
+        });
+        host.start();
+        has_no_leftovers(&lab);
+    };
+    crash("container.suspended", "weft volume backup data -o second");
+    shows(&lab, states, "running\npaused\nexited");
+    sh("test ! -e second; weft exec busy touch /data/later; weft rm -f busy paused reader").ok();
+    crash("volume.restore.unpacked", "weft volume restore data first");
+    assert_eq!(sh("weft run --rm -v data:/data $IMAGE ls /data").ok(), "later");
+}
+
+#[test]
+fn stop_is_orderly_and_followed_by_a_start_whatever_the_policy() {
+    let lab = Lab::cluster("backups-stop", 1, 0);
+    let sh = |script: &str| shell(&lab, 1, script);
+    sh(&format!(
+        "weft service create -d --name db --restart-condition none --mount src=data,dst=/data $IMAGE {WITNESS} task
+         weft run -d --rm --name own -v data:/data $IMAGE {WITNESS} own"
+    ))
+    .ok();
+    let lines = "weft exec own cat /data/own /data/task | xargs";
+    shows(&lab, lines, "up up");
+    sh("weft volume backup --stop data -o data.tar 2>&1").prints(&["db.1, own were stopped"]);
+    assert_eq!(sh("tar -xOf data.tar data | xargs").ok(), "up down up down");
+    shows(&lab, lines, "up down up up down up");
+}
+
+#[test]
+fn health_check_that_a_pause_interrupts_does_not_count() {
+    let lab = Lab::alone("backups-health", 1);
+    let sh = |script: &str| shell(&lab, 1, script);
+    // The first probe fails when it is told to, and all others succeed.
+    sh("weft run -d --name db --health-interval 1s --health-timeout 5m --health-retries 1 -v data:/data \
+        --health-cmd 'mkdir /begun || exit 0; until [ -e /go ]; do sleep 0.1; done; exit 1' $IMAGE sleep 1000")
+    .ok();
+    shows(&lab, "weft exec db ls -d /begun", "/begun");
+    sh("weft volume backup data -o data.tar; weft exec db touch /go").ok();
+    shows(&lab, "weft inspect -f '{{.State.Health.Status}}' db", "healthy");
+    let events = sh("weft events --since 1h --until 0s --format '{{.Action}}'").ok();
+    assert!(events.contains("backup") && !events.contains("unhealthy"), "{events}");
+}

@@ -1,0 +1,75 @@
+//! Temporary directories beside the volumes, and the replacement of a volume by one of them.
+
+use std::collections::BTreeMap;
+use std::fs::{self, DirBuilder};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{CWD, RenameFlags, renameat_with};
+
+use super::{DATA, Error, RECORD, Record, Removed, Volumes, announce, failed, random_name, sync};
+
+/// Has the layout of a volume. Dropping it removes it, and blocks; after a crash the next daemon
+/// does that.
+pub struct Scratch(Removed);
+
+impl Scratch {
+    pub fn path(&self) -> &Path {
+        &self.0.0
+    }
+
+    pub fn data(&self) -> PathBuf {
+        self.path().join(DATA)
+    }
+}
+
+impl Volumes {
+    pub fn scratch(&self) -> Result<Scratch, Error> {
+        // No name of a volume begins with a dot.
+        let new = Scratch(Removed(self.directory.join(format!(".{}.new", random_name()))));
+        let data = new.data();
+        let created = DirBuilder::new().recursive(true).mode(0o700).create(&data);
+        created.map(|()| new).map_err(failed("create", &data))
+    }
+
+    /// Checks that a volume is missing, or has its files in the state directory.
+    pub fn check_replaceable(&self, name: &str) -> Result<(), Error> {
+        match self.get(name) {
+            Err(Error::NotFound { .. }) => return Ok(()),
+            volume => volume?.check_local()?,
+        }
+        let device = fs::metadata(&self.directory).map_err(failed("read", &self.directory))?.dev();
+        let is_elsewhere = |path: &PathBuf| {
+            path.symlink_metadata().is_ok_and(|meta| meta.is_symlink() || meta.dev() != device)
+        };
+        let elsewhere = [self.directory.join(name), self.data(name)].into_iter().find(is_elsewhere);
+        elsewhere.map_or(Ok(()), |path| Err(Error::Mounted { path }))
+    }
+
+    /// Gives a volume the synced files of `new` in one step, and leaves the former ones there. The
+    /// labels are for a volume that does not exist yet.
+    pub fn replace_files(
+        &self,
+        name: &str,
+        new: &Scratch,
+        labels: &BTreeMap<String, String>,
+        generation: u64,
+    ) -> Result<(), Error> {
+        let (path, old) = (self.directory.join(name), self.lock(name)?);
+        self.check_replaceable(name)?;
+        let record = Record::load(&path.join(RECORD))?;
+        let mut record = record.unwrap_or_else(|| Record::new(labels, &BTreeMap::new()));
+        record.generation = generation;
+        record.save(&new.path().join(RECORD))?;
+        crate::failpoint!("volume.restore.unpacked");
+        let how = if path.exists() { RenameFlags::EXCHANGE } else { RenameFlags::empty() };
+        let renamed = renameat_with(CWD, new.path(), CWD, &path, how).map_err(Into::into);
+        renamed.and_then(|()| sync(&self.directory)).map_err(failed("replace", &path))?;
+        let volume = self.get(name)?;
+        if old.is_none() {
+            announce("create", &volume);
+        }
+        announce("restore", &volume);
+        Ok(())
+    }
+}

@@ -1,0 +1,79 @@
+//! Service for backups of the volumes of this node.
+
+mod backup;
+mod restore;
+mod users;
+
+use futures::StreamExt as _;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Code, Request, Response, Status, Streaming};
+use weft_proto::{
+    convert::status::hinted,
+    v1::{self, volume_backup_service_server::VolumeBackupService},
+};
+use weft_worker_runtime::volumes::{self, Scratch, Volumes};
+use weft_worker_transfer::{Error, Progress};
+
+use super::parts::{Answers, QUEUE};
+use super::{Reply, Sources, blocking, internal};
+
+// Both calls run in a task of their own, which notices that the client has left and cleans up.
+#[tonic::async_trait]
+impl VolumeBackupService for Sources {
+    type BackupStream = Answers<v1::BackupVolumeResponse>;
+
+    async fn backup(&self, request: Request<v1::BackupVolumeRequest>) -> Reply<Self::BackupStream> {
+        let (to, from) = mpsc::channel(QUEUE);
+        tokio::spawn(backup::Backup::new(self, request.into_inner(), to).await?.run());
+        Ok(Response::new(ReceiverStream::new(from).boxed()))
+    }
+
+    async fn restore(
+        &self,
+        request: Request<Streaming<v1::RestoreVolumeRequest>>,
+    ) -> Reply<v1::RestoreVolumeResponse> {
+        let progress = Progress::default();
+        let _cancel = progress.cancel_on_drop();
+        let restored = tokio::spawn(restore::run(self.clone(), request.into_inner(), progress));
+        restored.await.map_err(internal)?.map(Response::new)
+    }
+}
+
+async fn on_volumes<T: Send + 'static>(
+    sources: &Sources,
+    work: impl FnOnce(&Volumes) -> Result<T, volumes::Error> + Send + 'static,
+) -> Result<T, Status> {
+    let volumes = Volumes::new(&sources.state_dir);
+    blocking(move || work(&volumes)).await?.map_err(super::volumes::status)
+}
+
+async fn discard(scratch: std::sync::Arc<Scratch>) -> Result<(), Status> {
+    blocking(move || drop(scratch)).await
+}
+
+/// `without_space` is the hint for a full disk.
+fn status(error: &Error, without_space: &str) -> Status {
+    let (code, hint) = match error {
+        Error::NoSpace { .. } | Error::NoInodes { .. } => (Code::FailedPrecondition, without_space),
+        Error::File { cause, .. } if cause.kind() == std::io::ErrorKind::StorageFull => {
+            (Code::FailedPrecondition, without_space)
+        }
+        Error::Changing { .. } => (Code::Aborted, "stop it, or use --live"),
+        Error::Replaced => (Code::Aborted, "run the command again"),
+        Error::Mounted { .. } => (Code::FailedPrecondition, "unmount it"),
+        Error::Invalid(_) | Error::Truncated => {
+            (Code::InvalidArgument, "nothing was changed; try another backup")
+        }
+        Error::NotAnArchive => (
+            Code::InvalidArgument,
+            "for other tar files: weft run --rm -i -v VOLUME:/data busybox tar -xC /data <FILE",
+        ),
+        Error::Version(_) => (Code::FailedPrecondition, "upgrade the node"),
+        Error::Cancelled | Error::Stream(_) => return Status::cancelled(error.to_string()),
+        Error::TooDeep | Error::File { .. } | Error::Index(_) | Error::Peer(_) => {
+            return Status::failed_precondition(error.to_string());
+        }
+    };
+    hinted(code, error.to_string(), Some(hint))
+}

@@ -1,0 +1,79 @@
+//! A restore: unpacks an archive beside the volume, and swaps the two if it is intact.
+
+use std::sync::Arc;
+
+use tokio_util::task::AbortOnDropHandle;
+use tonic::{Code, Status, Streaming};
+use weft_model::spec::check_volume_name;
+use weft_proto::convert::status::hinted;
+use weft_proto::v1;
+use weft_worker_runtime::volumes::{self, Scratch, Volumes};
+use weft_worker_transfer::{Error, Pipe, Progress, archive::Reader, pipe};
+
+use super::{discard, on_volumes, status, users};
+use crate::api::{Sources, blocking};
+
+pub(super) async fn run(
+    sources: Sources,
+    mut parts: Streaming<v1::RestoreVolumeRequest>,
+    progress: Progress,
+) -> Result<v1::RestoreVolumeResponse, Status> {
+    let v1::RestoreVolumeRequest { name, mut data } = parts.message().await?.unwrap_or_default();
+    check_volume_name(&name).map_err(|error| {
+        hinted(Code::InvalidArgument, error.to_string(), Some("weft volume restore VOLUME FILE"))
+    })?;
+    check_unused(&sources, &name).await?;
+    let checked = name.clone();
+    let prepare = move |all: &Volumes| all.check_replaceable(&checked).and_then(|()| all.scratch());
+    let scratch = Arc::new(on_volumes(&sources, prepare).await?);
+    let (archive, input, _) = pipe();
+    // After an error of the stream, the archive is incomplete.
+    let _feeder = AbortOnDropHandle::new(tokio::spawn(async move {
+        while input.send(data.into()).await.is_ok()
+            && let Ok(Some(part)) = parts.message().await
+        {
+            data = part.data;
+        }
+    }));
+    let restored = replace(&sources, name, archive, scratch.clone(), progress).await;
+    discard(scratch).await.and(restored)
+}
+
+async fn replace(
+    sources: &Sources,
+    name: String,
+    archive: Pipe,
+    scratch: Arc<Scratch>,
+    progress: Progress,
+) -> Result<v1::RestoreVolumeResponse, Status> {
+    let directory = scratch.data();
+    let unpack = move || -> Result<_, Error> {
+        let reader = Reader::new(archive)?;
+        Ok((reader.manifest().labels.clone(), reader.unpack(&directory, &progress)?))
+    };
+    let hint = "free some space, or choose another node with --node";
+    let (mut labels, counts) = blocking(unpack).await?.map_err(|error| status(&error, hint))?;
+    // It would let `volume prune` remove the volume.
+    labels.remove(volumes::ANONYMOUS);
+    let _held = sources.embedded()?.hold_starts(&name).await;
+    check_unused(sources, &name).await?;
+    let mark = volumes::bound(&sources.assigned.borrow().1).remove(&name);
+    let generation = mark.map_or(0, |mark| mark.generation);
+    on_volumes(sources, move |all| all.replace_files(&name, &scratch, &labels, generation)).await?;
+    Ok(v1::RestoreVolumeResponse { files: counts.files, bytes: counts.bytes })
+}
+
+async fn check_unused(sources: &Sources, name: &str) -> Result<(), Status> {
+    if sources.assigned.borrow().1.moves().any(|(_, it)| it.spec.volumes.contains_key(name)) {
+        let hint = format!("wait for that, or end it: weft volume move --cancel {name}");
+        let text = format!("volume {name} is being moved");
+        return Err(hinted(Code::FailedPrecondition, text, Some(&hint)));
+    }
+    let Some(user) = users::of(sources, name).await?.pop() else { return Ok(()) };
+    let hint = match user.service {
+        Some(service) => format!("stop it first: weft service scale {service}=0"),
+        None => format!("stop it first: weft stop {}", user.name),
+    };
+    let text = format!("volume {name} is in use by {}", user.name);
+    Err(hinted(Code::FailedPrecondition, text, Some(&hint)))
+}

@@ -1,0 +1,73 @@
+//! The running containers that mount a volume, and how they are kept from writing.
+
+use std::{sync::Arc, time::Duration};
+
+use tokio::task::JoinHandle;
+use tonic::Status;
+use weft_worker_runtime::{Access, ContainerId, Found, Mount, Phase, labels};
+
+use crate::api::{Sources, internal, own, refusal};
+
+const POLL: Duration = Duration::from_millis(20);
+
+pub(super) struct User {
+    pub id: ContainerId,
+    /// Of its task, if it has one.
+    pub name: String,
+    pub service: Option<String>,
+    pub writes: bool,
+    pub paused: bool,
+}
+
+/// Returns them in the order of their IDs.
+pub(super) async fn of(sources: &Sources, volume: &str) -> Result<Vec<User>, Status> {
+    let user = |found: Found| {
+        let config = found.config.filter(|_| is_running(&found.status.phase))?;
+        let writes = config.spec.mounts.iter().filter_map(|mount| match mount {
+            Mount::Volume { name, access, .. } if name == volume => {
+                Some(*access == Access::ReadWrite)
+            }
+            _ => None,
+        });
+        Some(User {
+            writes: writes.max()?,
+            id: found.id,
+            name: config.spec.labels.get(labels::TASK_NAME).unwrap_or(&config.name).clone(),
+            service: config.spec.labels.get(labels::SERVICE_NAME).cloned(),
+            paused: found.paused,
+        })
+    };
+    let mut users: Vec<User> = sources.all().await?.into_iter().filter_map(user).collect();
+    users.sort_by(|a, b| a.id.cmp(&b.id));
+    Ok(users)
+}
+
+pub(super) type Restart = JoinHandle<Result<(), Status>>;
+
+/// Stops a container whose starts are held. Its next start is requested first, so that no failure
+/// leaves it stopped. Returns that start, except for a task, which the managers replace.
+pub(super) async fn stop(sources: &Sources, user: &User) -> Result<Option<Restart>, Status> {
+    let Some(container) = sources.own(user.id.as_str())? else {
+        return sources
+            .embedded()?
+            .interrupt(&user.id)
+            .await
+            .map(|()| None)
+            .map_err(refusal::status);
+    };
+    let local = Arc::clone(sources.local()?);
+    let restart = async move { local.restart(None, container.id, None).await.map_err(own::status) };
+    let restart = tokio::spawn(restart);
+    while is_running(&sources.runtime.status(&user.id).await.map_err(refusal::status)?.phase) {
+        if restart.is_finished() {
+            restart.await.map_err(internal)??;
+            return Err(Status::aborted(format!("{} has not stopped", user.name)));
+        }
+        tokio::time::sleep(POLL).await;
+    }
+    Ok(Some(restart))
+}
+
+fn is_running(phase: &Phase) -> bool {
+    matches!(phase, Phase::Starting | Phase::Running)
+}
