@@ -3,6 +3,7 @@
 #
 #   FIGURES="flow names"   only these, of: flow create names memory outage run bridge publish connections crowd
 #                          encrypted engine writes workers images balancing propagation faults labs
+#                          copies moves million
 #   PEER=0                 without Docker and the other programs for comparison; does not change the page
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -17,6 +18,7 @@ needs=(iperf3:iperf3 dnsperf:dnsperf)
 if wanted encrypted || wanted engine || wanted anywhere; then needs+=(ethtool:ethtool ping:iputils-ping); fi
 if [ "${PEER:-1}" != 0 ]; then
   needs+=(/usr/sbin/dockerd:docker.io /usr/bin/docker:docker.io iptables:iptables)
+  if wanted copies; then needs+=(rsync:rsync); fi
   if wanted writes; then needs+=(etcd:etcd-server); fi
   if wanted faults; then needs+=(wirefilter:vde-wirefilter vde_switch:vde-switch); fi
   if wanted labs; then needs+=(mn:mininet brctl:bridge-utils); fi
@@ -34,6 +36,11 @@ if [ ${#missing[@]} -gt 0 ]; then
   export DEBIAN_FRONTEND=noninteractive
   apt-get update -qq
   apt-get install -y -qq --no-install-recommends "${missing[@]}" </dev/null >/dev/null
+fi
+if [ "${PEER:-1}" != 0 ] && wanted moves && [ ! -x target/peers/nomad/bin/nomad ]; then
+  echo "downloading: Nomad of conda-forge"
+  # Without micromamba, the benchmark runs without Nomad and reports that.
+  micromamba create -y -q -p "$PWD/target/peers/nomad" -c conda-forge nomad=1.11 || true
 fi
 if [ "${PEER:-1}" != 0 ] && wanted encrypted && [ ! -x target/peers/bin/boringtun-cli ]; then
   echo "building: boringtun-cli"

@@ -34,11 +34,12 @@ mod services;
 mod stats;
 mod stream;
 mod swarm;
+mod volumes;
 
 use std::process::ExitCode;
 
 /// All figures by name.
-const FIGURES: [(&str, fn(&figure::Bench)); 20] = [
+const FIGURES: [(&str, fn(&figure::Bench)); 23] = [
     ("flow", flow::run),
     ("balancing", services::balancing),
     ("propagation", services::propagation),
@@ -50,6 +51,9 @@ const FIGURES: [(&str, fn(&figure::Bench)); 20] = [
     ("workers", managers::workers),
     ("run", run::run),
     ("images", images::run),
+    ("copies", volumes::copies),
+    ("moves", volumes::moves),
+    ("million", volumes::million),
     ("bridge", bridge::bridge),
     ("publish", bridge::publish),
     ("connections", connections::run),
