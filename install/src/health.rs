@@ -15,7 +15,7 @@ const POLL: Duration = Duration::from_millis(200);
 const TRIES: usize = 4;
 const PAUSE: Duration = Duration::from_secs(1);
 /// Checks of `weft doctor` whose problems do not keep a node from working.
-const HARMLESS: [&str; 3] = ["tasks", "containers", "clock"];
+const HARMLESS: [&str; 4] = ["tasks", "containers", "clock", "nodes"];
 
 pub async fn nodes(manager: &Client) -> Result<Vec<v1::Node>> {
     pages!(manager, "cannot list the nodes", nodes, v1::ListNodesRequest::default())

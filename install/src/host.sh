@@ -304,7 +304,13 @@ step_revert() {
   lock
   can_go_back || fail "cannot go back: the program has been replaced since the upgrade"
   load_launch
-  go_back || fail "the former daemon did not start: $why"
+  go_back && return
+  # It may not understand what the new one has stored, and a daemon with a problem is better than none.
+  first=$why
+  put "$dir/tried"
+  stop
+  start || fail "the former daemon did not start: $first; nor did the new one: $why"
+  fail "the former daemon did not start: $first; the host keeps the new program"
 }
 
 # Installs the uploaded package, whose program has proved itself: dpkg could not take it back. SECONDS.

@@ -89,6 +89,15 @@ fn daemon_that_hangs_or_finds_no_manager_is_taken_back() {
     upgrade("lost").refused(1, &["n2: the node did not become ready", "former program again"]);
     assert_runs(worker, &laptop, "bin/weft");
     assert_eq!(nodes(&laptop), "n1 manager ready,n2 worker ready");
+
+    // This build overlooks the membership and removes its keys, so there is no way back.
+    laptop.sh(r"LC_ALL=C sed -E 's/member\.(json|copy)/nobody.\1/g' bin/weft >lost").ok();
+    upgrade("lost").refused(1, &["the former daemon did not start", "keeps the new program"]);
+    assert_runs(worker, &laptop, "lost");
+
+    eventually("the worker is down", TIMEOUT, || laptop.sh("weft node ls").has("Down"));
+    laptop.sh(NEXT).ok();
+    assert_eq!(order(&laptop.sh("weft cluster upgrade --from next n1")), ["n1"]);
 }
 
 #[test]

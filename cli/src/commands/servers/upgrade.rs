@@ -286,6 +286,9 @@ impl Upgrade<'_> {
             CliError::from(error).report(context.err);
             progress(server, "going back to the former program", context);
             if let Err(error) = server.revert(self.args.install.timeout).await {
+                if let Err(locked) = self.unlock(index).await {
+                    warn(&locked.to_string(), context);
+                }
                 return error;
             }
             error = server
