@@ -33,6 +33,9 @@ fn main() -> ExitCode {
     if argv.get(1).is_some_and(|word| word == weft_overlay::wireguard::gateway::VERB) {
         return weft_overlay::wireguard::gateway::main();
     }
+    if argv.get(1).is_some_and(|word| word == weft_edge::VERB) {
+        return weft_edge::main(argv.into_iter().skip(2));
+    }
     if let [_, verb, arguments @ ..] = &argv[..]
         && verb == weft_lab::helper::VERB
     {

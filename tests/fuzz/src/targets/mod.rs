@@ -32,6 +32,7 @@ pub const ALL: &[(&str, Target)] = &[
     ("wire_relay", weft_wireguard::fuzzing::relay),
     ("wire_gateway", weft_wireguard::gateway::fuzzing::run),
     ("wire_stream", wire::stream),
+    ("edge_request", |bytes| _ = weft_edge::fuzzing::client_sends(bytes)),
     ("image_layer", image::layer),
     ("image_archive", image::archive),
     ("image_recipe", image::recipe),

@@ -1,0 +1,54 @@
+//! The body of a response.
+
+use std::{
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll},
+};
+
+use bytes::Bytes;
+use hyper::body::{Body, Frame, Incoming, SizeHint};
+
+use crate::{
+    activity::{Activity, Waiting},
+    upstream::Lease,
+};
+
+pub enum Answer {
+    Own(Option<Bytes>),
+    Relayed { body: Incoming, activity: Arc<Activity>, waiting: Option<Waiting>, _lease: Lease },
+}
+
+impl Body for Answer {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
+        match self.get_mut() {
+            Self::Own(text) => Poll::Ready(text.take().map(|text| Ok(Frame::data(text)))),
+            Self::Relayed { body, activity, waiting, .. } => {
+                let frame = Pin::new(body).poll_frame(context);
+                activity.progress();
+                *waiting = frame.is_pending().then(|| activity.wait_for_task());
+                frame
+            }
+        }
+    }
+
+    fn is_end_stream(&self) -> bool {
+        match self {
+            Self::Own(text) => text.is_none(),
+            Self::Relayed { body, .. } => body.is_end_stream(),
+        }
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        match self {
+            Self::Own(text) => SizeHint::with_exact(text.as_ref().map_or(0, Bytes::len) as u64),
+            Self::Relayed { body, .. } => body.size_hint(),
+        }
+    }
+}

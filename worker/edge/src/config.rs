@@ -1,0 +1,95 @@
+//! What the daemon tells the edge, and what it learns from it. Different releases exchange these
+//! types, so a new field needs a default.
+
+use std::{collections::BTreeMap, fmt, net::SocketAddr, os::unix::fs::MetadataExt};
+
+use rustls::{
+    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
+    sign::CertifiedKey,
+};
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Config {
+    pub routes: Vec<Route>,
+    pub certificates: Vec<Certificate>,
+    /// Key authorizations of ACME's HTTP-01 challenges, by token.
+    pub challenges: BTreeMap<String, String>,
+    /// The name of the abstract Unix socket that gets connections for the cluster port. Each starts
+    /// with a line that has the client's address and port.
+    pub cluster: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Route {
+    /// A name in lower case. A leading `*` stands for one label.
+    pub host: String,
+    /// A prefix of whole segments.
+    pub path: String,
+    /// The tasks that may get new requests.
+    pub tasks: Vec<SocketAddr>,
+    /// Whether requests without TLS are redirected to HTTPS.
+    pub redirect: bool,
+}
+
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Certificate {
+    /// The server names for which it is used, written like [`Route::host`].
+    pub hosts: Vec<String>,
+    /// PEM. Sections of other kinds are ignored, as in `key`.
+    pub chain: String,
+    pub key: String,
+}
+
+impl Certificate {
+    /// Returns why the edge cannot use this certificate.
+    pub fn check(&self) -> Result<(), String> {
+        self.load().map(drop)
+    }
+
+    pub(crate) fn load(&self) -> Result<CertifiedKey, String> {
+        let [chain, key] =
+            [&self.chain, &self.key].map(|text| text.trim_start_matches('\u{feff}').as_bytes());
+        let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(chain).collect();
+        let chain = chain.ok().filter(|it| !it.is_empty()).ok_or("no certificate in PEM format")?;
+        let key = PrivateKeyDer::from_pem_slice(key)
+            .map_err(|_| "no unencrypted private key in PEM format")?;
+        let provider = rustls::crypto::ring::default_provider();
+        CertifiedKey::from_der(chain, key, &provider).map_err(|error| match error {
+            rustls::Error::InconsistentKeys(_) => {
+                "the key does not belong to the first certificate".to_owned()
+            }
+            other => other.to_string(),
+        })
+    }
+}
+
+impl fmt::Debug for Certificate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Certificate").field("hosts", &self.hosts).finish_non_exhaustive()
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Status {
+    pub pid: u32,
+    /// The result of [`program`] in that process.
+    pub program: String,
+    pub http: SocketAddr,
+    pub https: SocketAddr,
+    /// Clients wait until this is true.
+    pub configured: bool,
+    pub connections: u64,
+    /// Why the certificate of a host is not used.
+    pub unusable: BTreeMap<String, String>,
+}
+
+/// Identifies the file that this process runs, so that two builds of one version differ.
+pub fn program() -> String {
+    let file = std::fs::metadata("/proc/self/exe");
+    let (device, inode) = file.map(|file| (file.dev(), file.ino())).unwrap_or_default();
+    format!("{} {device}:{inode}", env!("CARGO_PKG_VERSION"))
+}

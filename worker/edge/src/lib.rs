@@ -1,0 +1,59 @@
+//! The edge: the reverse proxy that serves routes on ports 80 and 443.
+//!
+//! It runs as a process of its own, without root, so that it outlives the daemon. The daemon starts
+//! it with [`Options`] and sends it a [`Config`], which is always complete, through a [`Client`].
+//! A second process with the same run directory replaces the first.
+//!
+//! A request passes `listener`, `tls`, `connection`, `proxy` and `upstream`. `table` finds its
+//! route, and `headers` checks and rewrites it. `process` starts and ends all this.
+
+#![deny(unsafe_code)]
+
+mod activity;
+mod admission;
+mod body;
+mod client;
+mod config;
+mod confine;
+mod connection;
+mod control;
+#[doc(hidden)]
+pub mod fuzzing;
+mod headers;
+mod listener;
+mod message;
+mod options;
+mod process;
+mod proxy;
+mod refusal;
+mod shared;
+mod sockets;
+mod table;
+mod tls;
+mod tunnel;
+mod upload;
+mod upstream;
+
+pub use client::{Client, ClientError};
+pub use config::{Certificate, Config, Route, Status, program};
+pub use confine::UID;
+pub use message::SOCKET;
+pub use options::{Limits, Options, VERB};
+pub use process::{main, main_with};
+
+use std::{
+    fmt::Display,
+    io,
+    sync::{Mutex, MutexGuard, PoisonError},
+};
+
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
+/// Ignores poisoning, so that a panic in one request does not fail all later ones.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn failed<E: Into<io::Error>>(what: impl Display) -> impl FnOnce(E) -> io::Error {
+    move |error| io::Error::other(format!("failed to {what}: {}", error.into()))
+}

@@ -1,0 +1,48 @@
+//! The errors that the edge answers itself. Their texts repeat nothing of the request.
+
+use http::StatusCode;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Refusal {
+    #[error("the request must name exactly one valid host")]
+    Host,
+    #[error("the length of the request is ambiguous")]
+    Length,
+    #[error("the path is ambiguous")]
+    Path,
+    #[error("the body of the request is incomplete")]
+    BrokenUpload,
+    #[error("the body of the request arrives too slowly")]
+    SlowUpload,
+    #[error("the headers of the request are too large")]
+    Headers,
+    #[error("CONNECT is not supported")]
+    Connect,
+    #[error("no route for this host and path")]
+    NoRoute,
+    #[error("the service has no task that is ready")]
+    NoTask,
+    #[error("the service accepts no connection on the port of the route")]
+    Unreachable,
+    #[error("the service sent no valid response")]
+    BadResponse,
+}
+
+impl Refusal {
+    pub fn status(self) -> StatusCode {
+        match self {
+            Self::Host | Self::Length | Self::Path | Self::BrokenUpload => StatusCode::BAD_REQUEST,
+            Self::SlowUpload => StatusCode::REQUEST_TIMEOUT,
+            Self::Headers => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
+            Self::Connect => StatusCode::METHOD_NOT_ALLOWED,
+            Self::NoRoute => StatusCode::NOT_FOUND,
+            Self::NoTask => StatusCode::SERVICE_UNAVAILABLE,
+            Self::Unreachable | Self::BadResponse => StatusCode::BAD_GATEWAY,
+        }
+    }
+
+    /// Returns whether the bytes that follow the request cannot be trusted to start another.
+    pub fn ends_connection(self) -> bool {
+        self.status().is_client_error() && self != Self::NoRoute
+    }
+}

@@ -1,0 +1,9 @@
+//! The edge as a process, between clients and tasks in a network namespace of each test.
+#![allow(clippy::unwrap_used)]
+
+mod changes;
+mod fixture;
+mod limits;
+mod protocols;
+mod requests;
+mod task;
