@@ -110,6 +110,14 @@ if [ "$what" = lab ] && [ ! -d $logins ]; then
   "${root[@]}" chmod 700 $logins.new
   "${root[@]}" mv $logins.new $logins
 fi
+# So is pebble, the certificate authority for routes.
+if [ "$what" = lab ] && [ ! -d $clients/pebble ]; then
+  mkdir "$downloads/pebble"
+  "${root[@]}" apt-get update -qq
+  (cd "$downloads/pebble" && apt-get download -qq pebble)
+  "${root[@]}" dpkg-deb -x "$downloads"/pebble/*.deb $clients/pebble.new
+  "${root[@]}" mv $clients/pebble.new $clients/pebble
+fi
 # Without PyPI or br_netfilter, the tests that need them fail and the others still run.
 python=$clients/python
 packages=('grpcio==1.80.*' 'grpcio-reflection==1.80.*' 'grpcio-status==1.80.*' 'prometheus-client==0.23.*')

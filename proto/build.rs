@@ -24,6 +24,7 @@ const FILES: &[&str] = &[
     "weft/v1/port_forward.proto",
     "weft/v1/secret.proto",
     "weft/v1/policy.proto",
+    "weft/v1/route.proto",
     "weft/v1/binding.proto",
     "weft/v1/volume_move.proto",
     "weft/v1/plugin.proto",

@@ -10,7 +10,7 @@ pub use examples::EXAMPLES;
 /// Groups whose commands each get a line.
 const DESCRIBED: [(&str, &str); 4] = [
     ("Common commands", "run ps exec logs pull images login"),
-    ("Cluster commands", "cluster node service stack secret config policy device fault"),
+    ("Cluster commands", "cluster node service stack route secret config policy device fault"),
     ("Management commands", "container image network volume plugin context system daemon lab"),
     ("Diagnostic commands", "doctor top trace events inspect info"),
 ];

@@ -24,7 +24,8 @@ use weft_proto::{
         network_service_client::NetworkServiceClient, node_service_client::NodeServiceClient,
         plugin_service_client::PluginServiceClient, policy_service_client::PolicyServiceClient,
         port_forward_service_client::PortForwardServiceClient,
-        runtime_service_client::RuntimeServiceClient, secret_service_client::SecretServiceClient,
+        route_service_client::RouteServiceClient, runtime_service_client::RuntimeServiceClient,
+        secret_service_client::SecretServiceClient,
         service_image_service_client::ServiceImageServiceClient,
         service_service_client::ServiceServiceClient, stack_service_client::StackServiceClient,
         task_container_service_client::TaskContainerServiceClient,
@@ -147,6 +148,7 @@ stubs! {
     stacks -> StackServiceClient;
     policies -> PolicyServiceClient;
     devices -> DeviceServiceClient;
+    routes -> RouteServiceClient;
     faults -> FaultServiceClient;
     /// Faults of the connected node.
     local_faults -> LocalFaultServiceClient;

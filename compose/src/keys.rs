@@ -50,6 +50,7 @@ const SERVICE: Shape = Object(&[
     ("x-weft-time-zone", Text),
     ("x-weft-named-ports", Short(short::assignments, &TEXTS)),
     ("x-weft-prefer-near", Text),
+    ("x-weft-routes", List(&Short(short::route, &ROUTE))),
     ("healthcheck", HEALTHCHECK),
     ("logging", Object(&[("driver", Text), ("options", PAIRS)])),
     ("networks", Short(short::pairs, &Named(&ATTACHMENT))),
@@ -108,6 +109,8 @@ const ATTACHMENT: Shape = Object(&[
     ("ipv4_address ipv6_address link_local_ips mac_address", ADDRESS),
     ("driver_opts priority gw_priority interface_name", UNSUPPORTED),
 ]);
+
+const ROUTE: Shape = Object(&[("name certificate", Text), ("port", Integer), ("tls", Boolean)]);
 
 const PORT: Shape = Object(&[
     ("target published", Short(short::port_number, &Text)),

@@ -49,6 +49,7 @@ fn identity(item: &Node, key: &str) -> String {
             None => format!(":{}/{protocol}", item.text_of("target")),
         },
         "volumes" => item.text_of("target").to_owned(),
+        "x-weft-routes" => item.text_of("name").to_owned(),
         "secrets" | "configs" => item.text_of("source").to_owned(),
         _ => crate::print::yaml(item),
     }

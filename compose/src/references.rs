@@ -42,6 +42,9 @@ fn check_service(root: &Node, service: &Node) -> Result<()> {
             defined("volumes", mount.text_of("source"), mount)?;
         }
     }
+    for secret in service.items_of("x-weft-routes").iter().filter_map(|it| it.get("certificate")) {
+        defined("secrets", secret.text(), secret)?;
+    }
     for section in ["secrets", "configs"] {
         for item in service.items_of(section) {
             defined(section, item.require("source")?.text(), item)?;

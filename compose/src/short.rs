@@ -63,6 +63,19 @@ fn joined(node: &mut Node, separator: char, checker: &mut Checker<'_>) -> Result
     Ok(())
 }
 
+/// Expands `HOST[/PATH]:PORT`.
+pub(crate) fn route(node: &mut Node, _: &mut Checker<'_>) -> Result<()> {
+    if node.is_scalar() {
+        let parts = node.text().rsplit_once(':').filter(|(_, port)| port.parse::<u32>().is_ok());
+        let (name, port) = parts.ok_or_else(|| {
+            expected(node, "HOST[/PATH]:PORT")
+                .hint("add the port of the tasks: shop.example.com:80")
+        })?;
+        node.value = object(node, &[("name", name), ("port", port)]);
+    }
+    Ok(())
+}
+
 /// Splits a command line. A later file replaces a command instead of appending to it.
 pub(crate) fn command(node: &mut Node, checker: &mut Checker<'_>) -> Result<()> {
     node.tag = Tag::Override;

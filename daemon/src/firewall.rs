@@ -6,6 +6,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tonic::Status;
 use weft_model::{
     assignments::{Item, Key},
+    spec::{HTTP_PORT, HTTPS_PORT},
     tunnel::{LANES_MAX, relay_port},
 };
 use weft_proto::convert::status::{hint_of, with_hint};
@@ -58,6 +59,14 @@ pub fn needed(node: &Node) -> ClusterPorts {
         needed
             .ports
             .extend(assignments.devices().next().map(|it| Ports::one("udp", it.gateway.port)));
+        // Published ports pass the firewall, but the edge listens on the host itself.
+        let respects = node.settings().network.publish_respects_host_firewall == Some(true);
+        if assignments.items.has_routes() && !respects {
+            let more = [HTTP_PORT, HTTPS_PORT]
+                .into_iter()
+                .filter(|it| node.settings().extra_port != Some(*it));
+            needed.ports.extend(more.map(|port| Ports::one("tcp", port)));
+        }
         needed.is_whole = true;
     }
     needed

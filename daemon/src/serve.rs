@@ -32,7 +32,10 @@ use weft_manager::{
     gate::{AuthorizationLayer, ClusterFacts, KnownManagers},
     manager::ManagerSlot,
 };
-use weft_model::assignments::{Item, Key};
+use weft_model::{
+    assignments::{Item, Key},
+    spec::HTTPS_PORT,
+};
 use weft_proto::v1::{
     FILE_DESCRIPTOR_SET, address_service_server::AddressServiceServer,
     agent_service_server::AgentServiceServer, attachment_service_server::AttachmentServiceServer,
@@ -162,8 +165,28 @@ fn accepted(listener: TcpListener) -> Accepted {
 fn extra_port(node: &Node) -> Option<Accepted> {
     let port = node.settings().extra_port?;
     let (waiting, ip) = (node.waiting().clone(), node.listen_address().ip());
-    let bound = async move { waiting.bind("--extra-port", SocketAddr::new(ip, port)).await };
-    Some(bound.map(accepted).flatten_stream().boxed())
+    let own = move || {
+        let waiting = waiting.clone();
+        let bound = async move { waiting.bind("--extra-port", SocketAddr::new(ip, port)).await };
+        bound.map(accepted).flatten_stream().boxed()
+    };
+    let Some(shared) = node.worker().shared_port().filter(|_| port == HTTPS_PORT) else {
+        return Some(own());
+    };
+    // One item for each period in which the edge does not have the port.
+    let periods = stream::unfold(shared.claimed(), |mut claimed| async move {
+        claimed.wait_for(|claimed| !claimed).await.ok()?;
+        Some((claimed.clone(), claimed))
+    });
+    let direct = periods.flat_map(move |mut claimed| {
+        own().take_until(async move { claimed.wait_for(|claimed| *claimed).await.is_ok() })
+    });
+    let passed = shared.passed().inspect_err(|error| {
+        tracing::error!(%error, "failed to share the extra port with the edge");
+    });
+    let passed = stream::iter(passed.ok()).flatten();
+    let passed = passed.map(|it| it.map(|(stream, client)| (Box::new(stream) as Pipe, client)));
+    Some(stream::select(direct, passed).boxed())
 }
 
 /// Returns a connection for gRPC, and hands any other to its server.

@@ -25,6 +25,8 @@ mod policies;
 pub mod probe;
 mod raft;
 pub mod root;
+mod route_certificates;
+mod routes;
 mod secrets;
 mod service_actions;
 mod services;
@@ -45,6 +47,7 @@ use weft_proto::v1::device_service_server::DeviceServiceServer;
 use weft_proto::v1::fault_service_server::FaultServiceServer;
 use weft_proto::v1::fault_sync_service_server::FaultSyncServiceServer;
 use weft_proto::v1::image_directory_service_server::ImageDirectoryServiceServer;
+use weft_proto::v1::route_service_server::RouteServiceServer;
 use weft_proto::v1::service_image_service_server::ServiceImageServiceServer;
 use weft_proto::v1::volume_move_service_server::VolumeMoveServiceServer;
 use weft_proto::v1::{
@@ -79,6 +82,7 @@ pub fn add_services(routes: Routes, slot: ManagerSlot) -> Routes {
         .add_service(NetworkServiceServer::new(api.clone()))
         .add_service(PolicyServiceServer::new(api.clone()))
         .add_service(DeviceServiceServer::new(api.clone()))
+        .add_service(RouteServiceServer::new(api.clone()))
         .add_service(FaultServiceServer::new(api.clone()))
         .add_service(FaultSyncServiceServer::new(api.clone()))
         .add_service(BindingServiceServer::new(api.clone()))

@@ -1,6 +1,7 @@
 //! The leader's tasks. They run in one scope, which is created when this manager becomes the leader
 //! and dropped when it loses leadership.
 
+mod certificates;
 mod control;
 mod drain;
 mod faults;
@@ -52,6 +53,7 @@ async fn lead(core: &Arc<Core>, term: u64) {
     }
     core.in_flight.caught_up(term);
     let mut scope = JoinSet::new();
+    scope.spawn(certificates::run(Arc::clone(core)));
     scope.spawn(control::run(Arc::clone(core)));
     scope.spawn(drain::run(Arc::clone(core)));
     scope.spawn(faults::run(Arc::clone(core)));

@@ -17,6 +17,7 @@ pub mod dispatcher;
 mod fault_board;
 pub mod gate;
 mod history;
+mod https;
 mod leader;
 pub mod manager;
 mod recovery;

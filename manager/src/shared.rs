@@ -6,6 +6,7 @@ mod channels;
 mod claims;
 mod concurrent;
 mod decide;
+mod edges;
 mod named;
 mod plugins;
 mod raft_line;

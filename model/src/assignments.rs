@@ -15,6 +15,7 @@ mod labels;
 mod paths;
 mod policy;
 mod relays;
+mod route;
 mod services;
 mod volume_move;
 
@@ -38,6 +39,7 @@ pub use self::{
     paths::AddressItem,
     policy::PolicyItem,
     relays::{RELAYS, RELAYS_MAX, ReachItem, RelayingItem},
+    route::{HostItem, RoutesItem},
     services::{ServiceGroups, ServiceItems},
     volume_move::MoveItem,
 };
@@ -85,6 +87,10 @@ pub enum Key {
     Fault(FaultId),
     /// A move of volumes from or to the node.
     Move(MoveId),
+    /// The routes of a service, if the node serves routes.
+    Routes(ServiceId),
+    /// A host of these routes, by its [`label_hash`].
+    Host(u64),
 }
 
 /// An object that a node needs to know.
@@ -104,6 +110,8 @@ pub enum Item {
     External(Arc<ExternalAttachment>),
     Fault(Arc<FaultItem>),
     Move(Arc<MoveItem>),
+    Routes(RoutesItem),
+    Host(HostItem),
 }
 
 /// Settings shared by all nodes.
@@ -406,6 +414,7 @@ impl State {
             self.add_networks(node, &mut items);
             self.add_peers(peers, &mut items);
             self.add_ingress(own, &mut items);
+            self.add_routes(own, &mut items);
             self.add_faults(node, &mut items);
             self.add_moves(node, &mut items);
             // A task stays assigned until it is deleted from the state, so that its logs can be

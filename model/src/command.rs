@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 pub use crate::request::{Digest, Named};
 use crate::{
+    acme::OrderStep,
     fault::{FaultId, FaultSpec},
     id::{
         AttachmentId, ContainerId, MoveId, NetworkId, NodeId, PointToPointId, SecretId, ServiceId,
@@ -283,6 +284,15 @@ pub enum Command {
     },
     RemovePolicy {
         name: String,
+    },
+    /// Stores the key of the ACME account, unless there is one.
+    SetAcmeKey {
+        key: SecretData,
+    },
+    /// Stores progress with the certificate of a host.
+    NoteOrder {
+        host: String,
+        step: OrderStep,
     },
     CreateService {
         id: ServiceId,

@@ -180,6 +180,7 @@ fn listing(kind: &str) -> Option<&'static str> {
         "node" => "weft node ls",
         "plugin" => "weft plugin ls",
         "policy" => "weft policy ls",
+        "route" => "weft route ls",
         "secret" => "weft secret ls",
         "service" => "weft service ls",
         "task" => "weft service ps SERVICE",

@@ -9,7 +9,7 @@ pub use crate::spec::secret::{DEFAULT_MODE, SecretKind, SecretUse, SecretVersion
 use crate::{
     id::SecretId,
     object::Meta,
-    spec::{Field, Invalid, check_label_count},
+    spec::{Field, Invalid, ServiceSpec, check_label_count},
 };
 
 /// Maximum size of all secrets and configs of one container.
@@ -24,6 +24,11 @@ pub struct SecretData(Arc<ByteBuf>);
 impl SecretData {
     pub fn bytes(&self) -> &[u8] {
         &self.0
+    }
+
+    /// Returns the content as text, without the byte order marks of the files that it was made of.
+    pub fn text(&self) -> String {
+        String::from_utf8_lossy(&self.0).replace('\u{feff}', "")
     }
 }
 
@@ -95,6 +100,12 @@ pub struct Secret {
 impl Secret {
     pub fn newest(&self) -> SecretVersion {
         SecretVersion { id: self.id, number: self.number }
+    }
+
+    /// Returns whether a route of the service uses this secret.
+    pub fn is_certificate_of(&self, service: &ServiceSpec) -> bool {
+        self.spec.kind == SecretKind::Secret
+            && service.routes.iter().any(|route| route.uses_secret(&self.spec.name))
     }
 
     /// Returns the content with this number, if it is still stored.

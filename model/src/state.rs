@@ -28,6 +28,7 @@ mod policy;
 mod predefined;
 mod rebalance;
 mod root;
+mod route;
 mod runs;
 mod secret;
 mod service;
@@ -48,6 +49,7 @@ pub use local::SubnetConstraints;
 
 use self::indexed::{Indexed, Referent};
 use crate::{
+    acme::HostCertificate,
     command::{Applied, Command, Digest, Named, Outcome, Proposal},
     fault::{Fault, FaultId},
     id::{AttachmentId, ContainerId, MoveId, NodeId, PointToPointId, RequestId, SecretId},
@@ -58,7 +60,7 @@ use crate::{
     point_to_point::PointToPointLink,
     rejected::Rejected,
     schema::{Level, is_default},
-    secret::Secret,
+    secret::{Secret, SecretData},
     task_state::TaskState,
     time::Time,
 };
@@ -93,6 +95,10 @@ pub struct State {
     attachments: Indexed<Attachment>,
     #[serde(default, skip_serializing_if = "is_default")]
     secrets: Map<SecretId, Secret>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    host_certificates: Map<String, HostCertificate>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    acme_key: Option<SecretData>,
     #[serde(default, skip_serializing_if = "is_default")]
     bindings: Map<String, VolumeBinding>,
     /// The nodes whose copy of a volume attracts no tasks.
@@ -203,6 +209,8 @@ impl State {
             }
             Command::CreatePolicy { network, policy } => self.create_policy(*network, policy),
             Command::RemovePolicy { name } => self.remove_policy(name),
+            Command::SetAcmeKey { key } => Ok(self.set_acme_key(key)),
+            Command::NoteOrder { host, step } => Ok(self.note_order(host, step)),
             Command::AddFault { spec, ends } => self.add_fault(spec, *ends),
             Command::SetFaultEnd { id, serial, ends } => self.set_fault_end(*id, *serial, *ends),
             Command::RemoveFault { id } => Ok(self.remove_fault(*id)),

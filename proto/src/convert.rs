@@ -19,6 +19,7 @@ pub mod node;
 pub mod pin;
 pub mod port;
 pub mod reason;
+pub mod route;
 pub mod run;
 pub mod schedule;
 pub mod secret;

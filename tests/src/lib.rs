@@ -15,6 +15,7 @@ pub use lab::{
     docker::Docker,
     host::Host,
     netns::{enter, inside},
+    pebble::Pebble,
     registry::{ARCHITECTURE, MockRegistry, Registry},
     servers::{Laptop, ssh_config},
     site::Site,

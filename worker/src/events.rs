@@ -141,6 +141,45 @@ pub fn cluster_changed(before: &State, after: &State) {
     for (service, change) in of_pairs(&before.changed_services(after), |it| it.id) {
         change.publish("service", service.id, &service.spec.name, service, of_service);
     }
+    routes_changed(before, after);
+}
+
+fn routes_changed(before: &State, after: &State) {
+    let services = before.changed_services(after);
+    let routes = |service: Option<&Arc<Service>>| {
+        let all =
+            service.into_iter().flat_map(|it| it.spec.routes.iter().map(move |route| (it, route)));
+        Vec::from_iter(all.map(|(it, route)| {
+            (route.to_string(), (format!("{}:{}", it.spec.name, route.port), route.tls.clone()))
+        }))
+    };
+    let old = BTreeMap::from_iter(services.iter().flat_map(|pair| routes(pair.old)));
+    let new = BTreeMap::from_iter(services.iter().flat_map(|pair| routes(pair.new)));
+    let announce = |action, name: &str, more: (&str, &str)| {
+        publish_in(SWARM, "route", action, name.to_owned(), &[("name", name), more]);
+    };
+    for (name, (target, _)) in old.iter().filter(|(name, _)| !new.contains_key(*name)) {
+        announce("remove", name, ("target", target));
+    }
+    for (name, (target, _)) in new.iter().filter(|(name, it)| old.get(*name) != Some(*it)) {
+        announce(
+            if old.contains_key(name) { "update" } else { "create" },
+            name,
+            ("target", target),
+        );
+    }
+    if before.changed_certificates(after).is_empty() {
+        return;
+    }
+    for (host, new) in after.host_certificates() {
+        let old = before.host_certificate(host).cloned().unwrap_or_default();
+        let [was, is] = [&old, new].map(|it| it.issued.as_ref().map(|issued| &issued.pem));
+        if was != is {
+            announce("certificate", host, ("directory", &new.directory));
+        } else if old.problem != new.problem && !new.problem.is_empty() {
+            announce("problem", host, ("problem", &new.problem));
+        }
+    }
 }
 
 fn of_node(node: &Node) -> Tracked {

@@ -3,14 +3,16 @@
 //! [`desired`] derives kernel objects and DNS names from the assignments, the node's own state and
 //! its [`defaults`], and [`reconciler`] applies them. [`tunnel`] is this node's end of the encrypted
 //! [`links`], [`firewall`] keeps other firewalls open, and [`drivers`] calls network plugins.
-//! [`faults`] makes links slow, lossy or dead on request.
+//! [`faults`] makes links slow, lossy or dead on request, and [`edge`] runs the proxy for routes.
 
 pub mod defaults;
 pub mod desired;
 pub mod drivers;
 pub(crate) mod durations;
+pub mod edge;
 pub mod faults;
 pub mod firewall;
+mod helper;
 pub mod links;
 pub mod reconciler;
 pub mod tunnel;

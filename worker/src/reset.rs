@@ -43,6 +43,7 @@ pub async fn reset(
 ) -> Result<Vec<String>, ResetError> {
     stand_in::end(run_dir, Ending::Withdraw).await;
     let gateway = GatewayProcess::new(run_dir).configure(None).await;
+    crate::network::edge::Edge::new(run_dir).stop().await;
     let runtime = Embedded::new(EmbeddedConfig::new(run_dir, state_dir))?;
     let found = runtime.list().await?;
     let ended = found.iter().map(|found| end(&runtime, found, containers));

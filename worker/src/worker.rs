@@ -27,8 +27,8 @@ use crate::{
     agent::{cache::Cache, report::ReportQueue, run_key::RunKey},
     containers::{context::Context, health::HealthRegistry},
     network::{
-        desired::AssignmentIndex, drivers::NetworkDrivers, faults::Faults, firewall::Firewalls,
-        links::Links,
+        desired::AssignmentIndex, drivers::NetworkDrivers, edge::SharedPort, faults::Faults,
+        firewall::Firewalls, links::Links,
     },
     plugins::{Plugins, volumes::VolumeDrivers},
 };
@@ -47,12 +47,18 @@ pub struct Worker {
     keys: Arc<KeyStore>,
     links: Option<Links>,
     firewalls: Option<Arc<Firewalls>>,
+    shared_port: Option<Arc<SharedPort>>,
     lost: Vec<PathBuf>,
     running: tokio::sync::Mutex<JoinSet<()>>,
     session: tokio::sync::Mutex<JoinSet<()>>,
 }
 
 impl Worker {
+    /// Returns `None` in simulations.
+    pub fn shared_port(&self) -> Option<&Arc<SharedPort>> {
+        self.shared_port.as_ref()
+    }
+
     /// Returns the host's other firewalls; `None` in simulations.
     pub fn firewalls(&self) -> Option<&Arc<Firewalls>> {
         self.firewalls.as_ref()
@@ -109,11 +115,13 @@ impl Worker {
     }
 
     /// Returns the published ports in ingress mode that this node cannot bind. A port in host mode
-    /// fails its task instead.
+    /// fails its task instead. Port 443 also stands for the routes.
     pub fn unavailable_ports(&self) -> BTreeSet<String> {
         let unavailable = self.dataplane_status().borrow().unavailable_ports.clone();
+        let unserved = self.dataplane_status().borrow().edge_error.is_some();
+        let routes = unserved.then(|| format!("{}/tcp", weft_model::spec::HTTPS_PORT));
         if unavailable.is_empty() {
-            return BTreeSet::new();
+            return BTreeSet::from_iter(routes);
         }
         let assigned = Arc::clone(&self.assigned.borrow().1);
         let endpoints = AssignmentIndex::new(&assigned).endpoints;
@@ -121,6 +129,7 @@ impl Worker {
         ports
             .filter(|it| it.mode == PublishMode::Ingress && unavailable.contains_key(&it.key()))
             .map(ToString::to_string)
+            .chain(routes)
             .collect()
     }
 

@@ -243,7 +243,7 @@ pub struct LeaveArgs {
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("setting").required(true).multiple(true)
-    .args(["task_history_limit", "cert_expiry", "encrypt_overlays", "wireguard_port", "key_rotation", "autolock", "daemon_grace_period", "allow_faults"]))]
+    .args(["task_history_limit", "cert_expiry", "encrypt_overlays", "wireguard_port", "key_rotation", "autolock", "daemon_grace_period", "allow_faults", "acme_directory", "acme_ca"]))]
 pub struct UpdateArgs {
     /// Task history retention limit per slot
     #[arg(long, value_name = "N")]
@@ -266,6 +266,12 @@ pub struct UpdateArgs {
     /// Allow weft fault add; false ends all faults
     #[arg(long)]
     pub allow_faults: Option<bool>,
+    /// ACME server for the certificates of routes; "" selects Let's Encrypt
+    #[arg(long, value_name = "URL")]
+    pub acme_directory: Option<String>,
+    /// Root certificate of a private ACME server; "" removes it
+    #[arg(long, value_name = "FILE")]
+    pub acme_ca: Option<String>,
     /// Time for which the tasks of a stopped daemon keep their traffic
     #[arg(long, value_name = "DURATION", value_parser = values::duration)]
     pub daemon_grace_period: Option<Duration>,

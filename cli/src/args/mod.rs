@@ -21,6 +21,7 @@ pub mod policy;
 pub mod port_forward;
 pub mod private;
 pub mod rollout;
+pub mod route;
 pub mod run;
 pub mod runtime;
 pub mod secret;
@@ -82,6 +83,9 @@ pub enum Command {
     /// Connect laptops and phones to a network with WireGuard
     #[command(subcommand)]
     Device(device::DeviceCommand),
+    /// Manage the host names and HTTPS of services
+    #[command(subcommand)]
+    Route(route::RouteCommand),
     /// Make links slow, lossy or dead for a while
     #[command(subcommand)]
     Fault(fault::FaultCommand),

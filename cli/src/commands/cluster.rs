@@ -162,7 +162,13 @@ async fn join_token(client: &Client, args: &JoinTokenArgs, context: &mut Context
 }
 
 async fn update(client: &Client, args: &UpdateArgs, context: &mut Context<'_>) -> Result {
+    let read = |path: &str| match path {
+        "" => Ok(String::new()),
+        _ => weft_client::text_file::read(path.as_ref()).map_err(|error| CliError::io(path, error)),
+    };
     let request = v1::UpdateClusterRequest {
+        acme_directory: args.acme_directory.clone(),
+        acme_ca: args.acme_ca.as_deref().map(read).transpose()?,
         task_history_limit: args.task_history_limit,
         cert_expiry: args.cert_expiry.map(duration),
         encrypt_overlays: args.encrypt_overlays,
@@ -176,9 +182,17 @@ async fn update(client: &Client, args: &UpdateArgs, context: &mut Context<'_>) -
     };
     let answer = call!(client, "cluster update", cluster.update(request))?;
     // A leader of an earlier release ignores the field.
-    let is_allowed = answer.cluster.and_then(|it| it.spec).is_some_and(|spec| spec.allow_faults);
-    if args.allow_faults == Some(true) && !is_allowed {
-        let why = "the leader runs an older version of Weft without faults";
+    let spec = answer.cluster.and_then(|it| it.spec).unwrap_or_default();
+    let is_lost = |given: &Option<String>, stored: &str| {
+        given.as_ref().is_some_and(|it| !it.is_empty()) && stored.is_empty()
+    };
+    let ignored = [
+        ("faults", args.allow_faults == Some(true) && !spec.allow_faults),
+        ("routes", is_lost(&args.acme_directory, &spec.acme_directory)),
+        ("routes", is_lost(&args.acme_ca, &spec.acme_ca)),
+    ];
+    if let Some((feature, _)) = ignored.into_iter().find(|(_, ignored)| *ignored) {
+        let why = format!("the leader runs an older version of Weft without {feature}");
         return Err(CliError::refused("cluster update", why).or_hint("upgrade Weft on all nodes"));
     }
     context.line("Cluster updated.")?;

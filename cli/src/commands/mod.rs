@@ -41,6 +41,7 @@ pub mod prune_filter;
 pub mod publish;
 pub mod reach;
 mod rollout;
+pub mod route;
 pub mod run;
 pub mod run_spec;
 pub mod runtime;
@@ -162,6 +163,7 @@ pub async fn run(client: &Client, command: Command, context: &mut Context<'_>) -
         Command::Network(command) => network::run(client, command, context).await,
         Command::Policy(command) => policy::run(client, command, context).await,
         Command::Device(command) => device::run(client, command, context).await,
+        Command::Route(command) => route::run(client, command, context).await,
         Command::Fault(command) => fault::run(client, command, context).await,
         Command::Volume(command) => volume::run(client, command, context).await,
         Command::Plugin(command) => plugin::run(client, command, context).await,

@@ -46,6 +46,7 @@ pub fn create(args: &ServiceCreateArgs, name: &str) -> Result<v1::ServiceSpec> {
         mode: Some(v1::ServiceMode { mode: Some(mode) }),
         networks: args.network.clone(),
         ports: publish::all(&args.publish),
+        routes: Vec::new(),
         named_ports: args.named_port.clone(),
         placement: is_placed.then(|| v1::Placement {
             constraints: args.constraint.clone(),

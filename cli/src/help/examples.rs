@@ -72,6 +72,7 @@ pub const EXAMPLES: &[(&[&str], &str)] = &[
     (&["secret create"], "weft secret create db_password ./password"),
     (&["config create"], "weft config create site ./site.conf"),
     (&["policy create"], "weft policy create --network backend --from service=api --to service=db"),
+    (&["route create"], "weft route create shop.example.com web:80"),
     (
         &["device add"],
         "weft device add --network shop --allow web:80 --qr phone\n\

@@ -71,6 +71,12 @@ impl Converter<'_> {
                 let ends = Vec::from_iter(1..=spec.named_ports.len());
                 validate_items(spec, node, &ends, |spec, end| spec.named_ports.truncate(end))?;
             }
+            "x-weft-routes" => {
+                spec.routes =
+                    node.items().iter().map(|it| self.route(it)).collect::<Result<_>>()?;
+                let ends = Vec::from_iter(1..=spec.routes.len());
+                validate_items(spec, node, &ends, |spec, end| spec.routes.truncate(end))?;
+            }
             "ports" => {
                 let mut ends = Vec::new();
                 for port in node.items() {
@@ -101,6 +107,16 @@ impl Converter<'_> {
             _ => self.container_key(spec.container.get_or_insert_default(), key, node)?,
         }
         Ok(())
+    }
+
+    fn route(&self, node: &Node) -> Result<v1::RouteSpec> {
+        let secret = node.get("certificate").map(|key| self.name("secrets", key.text()));
+        Ok(v1::RouteSpec {
+            name: node.require("name")?.text().to_owned(),
+            port: node.require("port")?.parse(super::number)?,
+            certificate: secret.unwrap_or_default(),
+            no_tls: node.get("tls").is_some_and(|tls| !tls.is_true()),
+        })
     }
 
     /// Returns the label with which the scheduler orders the start.

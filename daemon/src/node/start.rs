@@ -136,12 +136,18 @@ async fn refresh_facts(node: std::sync::Weak<Node>, joined: Arc<Joined>) {
         let began = Instant::now();
         let mut status = node.worker.dataplane_status();
         let ports = status.borrow().unavailable_ports.clone();
+        let edge = status.borrow().edge_error.clone();
         let mut plugins = node.worker.plugins().available();
         node.refresh_description(&joined).await;
         let volumes = node.worker.volumes().clone();
         let reported = joined.description.borrow().volumes.clone();
         drop(node);
-        let changed = async { status.wait_for(|it| it.unavailable_ports != ports).await.is_ok() };
+        let changed = async {
+            status
+                .wait_for(|it| it.unavailable_ports != ports || it.edge_error != edge)
+                .await
+                .is_ok()
+        };
         tokio::select! {
             true = changed => {}
             Ok(()) = plugins.changed() => {}

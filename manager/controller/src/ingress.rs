@@ -49,7 +49,7 @@ fn choose_encryption(draft: &mut Draft) {
     let Some(present) = state.cluster().map(|cluster| &cluster.spec) else { return };
     let is_needed = || {
         !present.encrypt_overlays
-            && state.publishing_services().any(|it| plain::crosses_nodes(&it.spec.ports))
+            && state.publishing_services().any(|it| plain::crosses_nodes(it, &it.spec.ports))
             && state.supports(ClusterSpec::ENCRYPT_INGRESS_LEVEL)
     };
     let encrypt_ingress = state.nodes().any(|node| node.description.no_vxlan)

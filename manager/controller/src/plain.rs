@@ -7,9 +7,10 @@ use weft_model::{
     spec::{PublishMode, ServicePort},
 };
 
-/// Returns whether some port leads from every node to the tasks on all others.
-pub(crate) fn crosses_nodes(ports: &[ServicePort]) -> bool {
-    ports.iter().any(|port| port.mode == PublishMode::Ingress && !port.local)
+/// Returns whether some route or port leads from every node to the tasks on all others.
+pub(crate) fn crosses_nodes(service: &Service, ports: &[ServicePort]) -> bool {
+    !service.spec.routes.is_empty()
+        || ports.iter().any(|port| port.mode == PublishMode::Ingress && !port.local)
 }
 
 /// Returns a network of the task that does not reach the node.
@@ -53,7 +54,9 @@ fn unreached<'a>(
     networks
         .filter_map(|id| state.network(id))
         .filter(|network| network.vni.is_some() && !network.encrypted)
-        .find(|network| (!network.spec.ingress || crosses_nodes(ports)) && !has_run(network))
+        .find(|network| {
+            (!network.spec.ingress || crosses_nodes(service, ports)) && !has_run(network)
+        })
 }
 
 /// Returns the command with which tasks on such a network can run on every node.

@@ -6,7 +6,7 @@ use weft_proto::{
     convert::{
         mask::{given, merge, unset_newer_fields},
         node::{self, availability_of, role_of},
-        service, value,
+        route, service, value,
     },
     v1::{self, UpdateNodeRequest, UpdateServiceRequest},
 };
@@ -49,6 +49,9 @@ fn keep_unnamed(new: &mut v1::ServiceSpec, present: &ServiceSpec, paths: &[Strin
     }
     if new.schedule.is_none() && present.schedule.is_some() && is_unnamed("schedule") {
         new.schedule = service::spec(present).schedule;
+    }
+    if new.routes.is_empty() && is_unnamed("routes") {
+        new.routes.extend(present.routes.iter().map(route::spec));
     }
     if new.prefer_near.is_empty() && is_unnamed("prefer_near") {
         new.prefer_near.extend(present.prefer_near.iter().map(ToString::to_string));

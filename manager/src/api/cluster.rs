@@ -64,6 +64,7 @@ pub async fn update(
     let choice = |state: &State, _: &mut dyn IdSource| {
         let present = &cluster(state)?.spec;
         let mut spec = spec_of_update(present, &request).map_err(|error| invalid(&error))?;
+        crate::https::authority::check_settings(&spec).map_err(|error| invalid(&error))?;
         if let Some(on) = request.autolock {
             spec.autolock = on.then(|| present.autolock.unwrap_or_else(seal::draw));
         }

@@ -132,6 +132,10 @@ pub(super) fn update(
     let data = data.map(|bytes| SecretData::from(bytes.to_vec()));
     let spec = SecretSpec { labels, ..secret.spec.clone() };
     check(&spec, data.as_ref())?;
+    if let Some(data) = &data {
+        super::route_certificates::check_content(state, secret, data, &rolls)
+            .map_err(|error| invalid(&error))?;
+    }
     let users = state.secret_users(secret.id).map(|(service, _)| service);
     let rolled = users.filter(|user| data.is_some() && !user.spec.mode.is_job() && rolls(user));
     let services = rolled.map(|service| service.id).collect();

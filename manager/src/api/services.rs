@@ -200,7 +200,7 @@ fn resumes(state: &State, service: &Service, spec: &ServiceSpec) -> bool {
 }
 
 /// Converts a service for the answer to a change.
-fn changed(state: &State, text: &str) -> Result<v1::Service, Status> {
+pub(super) fn changed(state: &State, text: &str) -> Result<v1::Service, Status> {
     let service = resolve::service(state, text)?;
     let mut notices = notices::of_service(state, &service);
     notices.extend(weft_proto::convert::port::passed_firewalls(state, &service.spec.ports));
@@ -221,6 +221,7 @@ fn parse_spec(state: &State, wire: &v1::ServiceSpec) -> Result<ServiceSpec, Stat
     spec.container.secrets = secrets::uses(state, wire)?;
     refuse_duplicate_networks(state, &spec).map_err(|error| invalid(&error))?;
     spec.check().and_then(|()| templates::check(&spec)).map_err(|error| invalid(&error))?;
+    super::route_certificates::check_service(state, &spec).map_err(|error| invalid(&error))?;
     // A setting without effect is no reason to refuse a service during an upgrade.
     if !state.supports(weft_model::spec::UnusedLog::LEVEL) {
         spec.unused_log = Default::default();

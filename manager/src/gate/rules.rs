@@ -150,6 +150,12 @@ pub const RULES: &[Rule] = &[
     call("/weft.v1.DeviceService/Get", Callers::READ, Leader),
     call("/weft.v1.DeviceService/Remove", Callers::API, Leader),
     call("/weft.v1.DeviceGatewayService/Report", Callers::MANAGER, Node),
+    call("/weft.v1.RouteService/Create", Callers::API, Leader),
+    call("/weft.v1.RouteService/List", Callers::READ, Leader),
+    call("/weft.v1.RouteService/Get", Callers::READ, Leader),
+    call("/weft.v1.RouteService/Remove", Callers::API, Leader),
+    call("/weft.v1.RouteService/Check", Callers::API, Leader),
+    call("/weft.v1.RouteService/Retry", Callers::API, Leader),
     call("/weft.v1.LocalFaultService/List", Callers::LOCAL, Node),
     call("/weft.v1.LocalFaultService/Remove", Callers::LOCAL, Node),
     // A fault may cut the called manager off from the leader.

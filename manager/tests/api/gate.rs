@@ -83,6 +83,7 @@ fn allowed(path: &str) -> &'static str {
         | ("weft.v1.NetworkService" | "weft.v1.LocalNetworkService", "List" | "Get")
         | ("weft.v1.PolicyService", "List")
         | ("weft.v1.DeviceService", "List" | "Get")
+        | ("weft.v1.RouteService", "List" | "Get")
         | ("weft.v1.PluginService" | "weft.v1.FaultService", "List" | "Get")
         | ("weft.v1.BindingService", "List" | "Locate")
         | ("weft.v1.ServiceService", "List" | "Get" | "Logs")

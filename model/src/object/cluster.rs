@@ -42,6 +42,12 @@ pub struct ClusterSpec {
     /// Whether a missing ingress network is left to the user, who has removed it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub manual_ingress: bool,
+    /// URL of the authority for the certificates of routes; `None`: Let's Encrypt.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub acme_directory: Option<String>,
+    /// PEM certificates to trust for that URL, besides those of the host.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub acme_ca: Option<String>,
     /// Whether administrators may add faults.
     #[serde(default, skip_serializing_if = "is_default")]
     pub allow_faults: bool,
@@ -85,6 +91,8 @@ impl Default for ClusterSpec {
             autolock: None,
             swarm_tuning: BTreeMap::new(),
             manual_ingress: false,
+            acme_directory: None,
+            acme_ca: None,
             allow_faults: false,
             encrypt_ingress: false,
             daemon_grace_period: None,

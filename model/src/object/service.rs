@@ -170,6 +170,9 @@ pub struct Task {
     /// Published ports, from the service's spec.
     #[serde(default, skip_serializing_if = "is_default")]
     pub ports: Arc<Vec<ServicePort>>,
+    /// Port of each route, by its name. An update may change it together with the program.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub routes: Arc<BTreeMap<String, u16>>,
     /// Set when a running task of a service with a drain timeout is told to stop.
     #[serde(default, skip_serializing_if = "is_default")]
     pub drain: Option<Drain>,

@@ -1,12 +1,14 @@
 //! Configuration of a service.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
 use super::{
     Constraint, ContainerSpec, FailureAction, Field, Invalid, NamedPort, Near, ServicePort,
-    UpdateConfig, check_label_count, check_name, named_port, port::check_ports,
+    UpdateConfig, check_label_count, check_name, named_port,
+    port::check_ports,
+    route::{Route, check_routes},
     update::check_delay,
 };
 use crate::{id::NetworkId, schema::is_default};
@@ -166,6 +168,8 @@ pub struct ServiceSpec {
     pub endpoint_mode: EndpointMode,
     #[serde(default, skip_serializing_if = "is_default")]
     pub ports: Vec<ServicePort>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub routes: Vec<Route>,
     /// See [`Self::drains_for`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub drain_timeout: Option<Duration>,
@@ -205,6 +209,7 @@ impl ServiceSpec {
             networks: Vec::new(),
             endpoint_mode: EndpointMode::Vip,
             ports: Vec::new(),
+            routes: Vec::new(),
             drain_timeout: None,
             named_ports: Vec::new(),
             prefer_near: None,
@@ -241,6 +246,7 @@ impl ServiceSpec {
             mode: _,
             schedule: _,
             endpoint_mode: _,
+            routes: _,
             drain_timeout: _,
             named_ports: _,
             prefer_near: _,
@@ -253,6 +259,7 @@ impl ServiceSpec {
         *container == other.container
             && *networks == other.networks
             && *ports == other.ports
+            && self.needs_ingress() == other.needs_ingress()
             && *placement == other.placement
             && *reservations == other.reservations
             && *force_update == other.force_update
@@ -271,7 +278,17 @@ impl ServiceSpec {
 
     /// Returns whether the tasks are on an ingress network.
     pub fn needs_ingress(&self) -> bool {
-        !self.ports.is_empty() && !self.container.host_network
+        self.is_exposed() && !self.container.host_network
+    }
+
+    /// Returns whether the service has published ports or routes.
+    pub(crate) fn is_exposed(&self) -> bool {
+        !self.ports.is_empty() || !self.routes.is_empty()
+    }
+
+    /// Returns the port of each route, by its name.
+    pub(crate) fn routed_ports(&self) -> Arc<BTreeMap<String, u16>> {
+        Arc::new(self.routes.iter().map(|route| (route.to_string(), route.port)).collect())
     }
 
     /// Returns the time for the connections of a stopping task to end; `None` if it stops at once.
@@ -309,6 +326,11 @@ impl ServiceSpec {
             .try_for_each(|(_, name)| check_name(Field::Constraint, name))?;
         check_delay(Field::DrainTimeout, self.drain_timeout.unwrap_or_default())?;
         check_ports(&self.ports, self.container.host_network)?;
+        let on_host = self.container.host_network.then_some("the service is on the network host");
+        check_routes(
+            &self.routes,
+            on_host.or(self.mode.is_job().then_some("the service is a job")),
+        )?;
         named_port::check_named_ports(&self.named_ports, self.container.host_network)?;
         self.check_networks()
     }

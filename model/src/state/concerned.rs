@@ -41,6 +41,7 @@ impl State {
         let all_nodes = cluster(self) != cluster(next)
             || self.level != next.level
             || self.revoked_clients().ne(next.revoked_clients())
+            || self.changes_hosts(next)
             || nodes.iter().any(moved)
             || (nodes.iter().any(reached_otherwise) && (self.uses_relays() || next.uses_relays()))
             || services.iter().any(renamed)

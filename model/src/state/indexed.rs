@@ -90,7 +90,7 @@ impl Refers for Service {
             1 => Referent::Network(usage.network),
             _ => Referent::OneOfNetworks(usage.network),
         });
-        let ingress = self.spec.ports.first().map(|_| Referent::Ingress);
+        let ingress = self.spec.is_exposed().then_some(Referent::Ingress);
         let aliases = self.spec.networks.iter().flat_map(|usage| &usage.aliases);
         let names = aliases.chain([&self.spec.name]).map(|name| Referent::name(name));
         let affinity = self.spec.placement.affinities().next().map(|_| Referent::Affinity);

@@ -38,8 +38,11 @@ impl State {
 
     /// Returns the services that use a secret, with the number of their oldest content.
     pub fn secret_users(&self, id: SecretId) -> impl Iterator<Item = (&Arc<Service>, u64)> {
+        let secret = self.secret(id);
         self.services().filter_map(move |service| {
-            let versions = service.spec.container.secret_versions();
+            let certificate = secret.filter(|it| it.is_certificate_of(&service.spec));
+            let versions =
+                service.spec.container.secret_versions().chain(certificate.map(|it| it.newest()));
             Some((service, versions.filter(|version| version.id == id).min()?.number))
         })
     }

@@ -74,6 +74,9 @@ impl State {
             next.spec_version = next.meta.version;
             next.rebalance.clear();
         }
+        if service.spec.routes != spec.routes {
+            self.reroute_tasks(&next);
+        }
         // Docker's client would take the old status for the result of this change.
         let is_rolled_back =
             |status: &mut UpdateStatus| status.state == UpdateState::RollbackCompleted;
@@ -161,6 +164,7 @@ impl State {
             }
         }
         self.check_published(own, spec)?;
+        self.check_routes(own, spec)?;
         for usage in &spec.networks {
             self.network(usage.network)
                 .ok_or_else(|| not_found("network", usage.network.short()))?;

@@ -49,6 +49,7 @@ impl State {
             container: Arc::new(service.spec.container.clone()),
             networks: Arc::new(self.task_networks(&service.spec)?),
             ports: Arc::new(service.spec.ports.clone()),
+            routes: service.spec.routed_ports(),
             drain: None,
             takes_over,
             held: false,
@@ -88,6 +89,7 @@ impl State {
             task.container = Arc::clone(&like.container);
             task.networks = Arc::clone(&like.networks);
             task.ports = Arc::clone(&like.ports);
+            task.routes = Arc::clone(&like.routes);
             task.reservations = like.reservations;
             task.force_update = like.force_update;
             task.spec_version = like.spec_version;

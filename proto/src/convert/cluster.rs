@@ -44,6 +44,8 @@ pub fn spec(spec: &ClusterSpec) -> v1::ClusterSpec {
         swarm_tuning,
         daemon_grace_period,
         allow_faults,
+        acme_directory,
+        acme_ca,
         // The API shows the ingress network itself.
         manual_ingress: _,
         encrypt_ingress: _,
@@ -58,6 +60,8 @@ pub fn spec(spec: &ClusterSpec) -> v1::ClusterSpec {
         wireguard_port: u32::from(wireguard_port),
         key_rotation: key_rotation.map(value::duration),
         autolock: autolock.is_some(),
+        acme_directory: acme_directory.unwrap_or_default(),
+        acme_ca: acme_ca.unwrap_or_default(),
         allow_faults,
         swarm_tuning: Some(v1::SwarmTuning { values: swarm_tuning }),
         daemon_grace_period: Some(value::duration(daemon_grace_period.unwrap_or(DAEMON_GRACE))),
@@ -129,6 +133,8 @@ pub fn spec_of_update(
         swarm_tuning,
         daemon_grace_period,
         allow_faults,
+        acme_directory,
+        acme_ca,
         // The caller reads the rest.
         autolock: _,
         version: _,
@@ -141,6 +147,9 @@ pub fn spec_of_update(
     }
     next.allow_faults = allow_faults.unwrap_or(next.allow_faults);
     next.manual_ingress = manual_ingress.unwrap_or(next.manual_ingress);
+    let given = |text: &String| !text.is_empty();
+    next.acme_directory = acme_directory.or(next.acme_directory).filter(given);
+    next.acme_ca = acme_ca.or(next.acme_ca).filter(given);
     next.encrypt_overlays = encrypt_overlays.unwrap_or(next.encrypt_overlays);
     if let Some(port) = wireguard_port {
         next.wireguard_port = self::wireguard_port(port)?;

@@ -10,6 +10,7 @@ pub mod host;
 mod laptop;
 mod namespaces;
 pub mod netns;
+pub mod pebble;
 mod plugin;
 pub mod registry;
 mod rootfs;
@@ -172,6 +173,13 @@ impl Lab {
     /// Returns the image of the lab, which contains busybox, `peer` and `canary`.
     pub fn image(&self) -> String {
         format!("rootfs:{}", rootfs::make(&self.dir).display())
+    }
+
+    /// Adds a program of this machine to the lab's image, and returns the image's directory.
+    pub fn add_program(&self, path: &str, name: &str) -> PathBuf {
+        let root = rootfs::make(&self.dir);
+        rootfs::install(path.as_ref(), &root, name);
+        root
     }
 
     /// Creates an overlay network with this subnet, on host 1.

@@ -36,7 +36,7 @@ pub fn make(dir: &Path) -> PathBuf {
 }
 
 /// Copies a program and its shared libraries.
-fn install(program: &Path, root: &Path, name: &str) {
+pub(super) fn install(program: &Path, root: &Path, name: &str) {
     copy(program, &root.join("bin").join(name));
     let libraries = output_of("ldd", &program.display().to_string());
     for library in libraries.split_whitespace().filter(|word| word.starts_with('/')) {

@@ -77,6 +77,8 @@ impl Facts {
                     | Key::Endpoint(_)
                     | Key::Unplaced(_)
                     | Key::Task(_)
+                    | Key::Routes(_)
+                    | Key::Host(_)
                     | Key::Secret(_)
                     | Key::TaskSecret(..)
                     | Key::External(_)

@@ -64,6 +64,7 @@ mod removal;
 mod replacing;
 mod restart;
 mod root_rotation;
+mod routes;
 mod run;
 mod run_bad_input;
 mod run_commands;

@@ -12,8 +12,8 @@ use ipnet::IpNet;
 use weft_model::{
     Assignments, AttachmentId, NetworkId, NodeId, ServiceId, Task, TaskId,
     assignments::{
-        ClusterItem, EndpointItem, Item, Key, NetworkItem, NodeItem, PeerItem, Segment,
-        ServiceItem, ServiceItems, UnplacedItem,
+        ClusterItem, EndpointItem, HostItem, Item, Key, NetworkItem, NodeItem, PeerItem,
+        RoutesItem, Segment, ServiceItem, ServiceItems, UnplacedItem,
     },
     object::{ExternalAttachment, Holder},
 };
@@ -29,6 +29,7 @@ pub mod own;
 mod paths;
 mod policy;
 mod ports;
+mod routes;
 mod services;
 mod silent;
 mod tunnel;
@@ -108,6 +109,8 @@ pub struct AssignmentIndex<'a> {
     pub peers: BTreeMap<NodeId, &'a PeerItem>,
     pub tasks: BTreeMap<TaskId, &'a Task>,
     pub externals: BTreeMap<AttachmentId, &'a ExternalAttachment>,
+    routes: BTreeMap<ServiceId, &'a RoutesItem>,
+    hosts: Vec<&'a HostItem>,
     /// Items of the services; there may be too many to index them each time.
     services: Option<&'a ServiceItems>,
     /// Addresses of the tasks that take part in DNS and VIPs.
@@ -129,6 +132,8 @@ impl<'a> AssignmentIndex<'a> {
                     _ = indexed.endpoints.insert(*id, item)
                 }
                 (Key::Unplaced(_), Item::Unplaced(item)) => indexed.unplaced.push(item),
+                (Key::Routes(id), Item::Routes(item)) => _ = indexed.routes.insert(*id, item),
+                (Key::Host(_), Item::Host(item)) => indexed.hosts.push(item),
                 (Key::Task(id), Item::Task(item)) => _ = indexed.tasks.insert(*id, item),
                 (Key::External(id), Item::External(item)) => {
                     _ = indexed.externals.insert(*id, item)
@@ -142,6 +147,8 @@ impl<'a> AssignmentIndex<'a> {
                     | Key::Endpoint(_)
                     | Key::Unplaced(_)
                     | Key::Task(_)
+                    | Key::Routes(_)
+                    | Key::Host(_)
                     | Key::Secret(_)
                     | Key::TaskSecret(..)
                     | Key::External(_)

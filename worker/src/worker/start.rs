@@ -88,6 +88,7 @@ impl Worker {
         let choice = choose(config.wireguard, config.run_dir.clone()).await?;
         let kernel = LiveKernel::open(&config.run_dir, port_holders)?;
         let firewalls = kernel.firewalls();
+        let shared_port = kernel.shared_port();
         let run_key = RunKey::open(&config.run_dir, config.encrypt).map_err(StartError::RunKey)?;
         let link_source = Some((kernel.reconciler(), config.run_dir.clone()));
         let wireguard = Wireguard { choice, kernel: link_source, run_key };
@@ -100,6 +101,7 @@ impl Worker {
             Self::start_with(state_dir, runtime, kernel, backend, Some(own), wireguard, stores)
                 .await?;
         worker.firewalls = Some(firewalls);
+        worker.shared_port = Some(shared_port);
         let housekeeping = images::Housekeeping {
             images: worker.images(),
             runtime: worker.runtime(),
@@ -245,6 +247,7 @@ impl Worker {
             keys,
             links,
             firewalls: None,
+            shared_port: None,
             lost,
             running: running.into(),
             session: JoinSet::new().into(),

@@ -18,7 +18,7 @@ use crate::{
         Context,
         converge::{self, Goal, Target},
         image::pin,
-        service, service_plan,
+        route, service, service_plan,
     },
     error::{CliError, Result},
     stack_file::Deployment,
@@ -103,7 +103,9 @@ impl Deployed {
             let only = in_use.into_iter().map(|change| change.id).collect();
             in_use = remove::finish(client, &request.prune, only, context).await?;
         }
-        remove::warn_in_use(&in_use, context)
+        remove::warn_in_use(&in_use, context)?;
+        let routes = request.services.iter().flat_map(|spec| &spec.routes);
+        route::print_readiness(client, what, routes, context).await
     }
 }
 

@@ -66,6 +66,7 @@ fn flags_of_run_set_every_field() {
 }
 
 const SERVICE_FLAGS_LACK: &[(&str, &str)] = &[
+    ("routes", "weft route changes them"),
     PIN,
     DECLINED,
     (
@@ -164,7 +165,7 @@ fn dockers_service_keeps_every_field() {
             "container.privileged container.shm_size container.devices container.gpus \
              container.pid_mode container.ipc_mode container.seccomp_profile \
              container.system_paths_unconfined container.cgroup schedule drain_timeout ports.host_ip \
-             ports.local ports.affinity ports.proxy_protocol named_ports prefer_near",
+             ports.local ports.affinity ports.proxy_protocol named_ports prefer_near routes",
             "Docker's services have no keys for them; an update keeps their values",
         ),
     ];

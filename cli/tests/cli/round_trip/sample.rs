@@ -125,6 +125,9 @@ services:
     x-weft-drain-timeout: 7s
     x-weft-named-ports: {peer: '53/udp,all'}
     x-weft-prefer-near: node.labels.zone
+    x-weft-routes:
+      - {name: a.example.com/api, port: 80, certificate: key}
+      - {name: b.example.com, port: 81, tls: false}
     deploy:
       labels: [tier=front]
       replicas: 3
@@ -326,6 +329,20 @@ pub fn services() -> [v1::ServiceSpec; 2] {
         endpoint_mode: v1::EndpointMode::Dnsrr.into(),
         ports: ports(),
         drain_timeout: seconds(7),
+        routes: vec![
+            v1::RouteSpec {
+                name: "a.example.com/api".into(),
+                port: 80,
+                certificate: "key".into(),
+                no_tls: false,
+            },
+            v1::RouteSpec {
+                name: "b.example.com".into(),
+                port: 81,
+                certificate: String::new(),
+                no_tls: true,
+            },
+        ],
         named_ports: vec![v1::NamedPort {
             name: "peer".into(),
             port: 53,

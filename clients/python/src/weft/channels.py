@@ -40,6 +40,7 @@ CLUSTER_WIDE = tuple(
         "NetworkService/",
         "NodeService/",
         "PolicyService/",
+        "RouteService/",
         "SecretService/",
         "ServiceService/",
         "StackService/",

@@ -26,6 +26,7 @@ from .v1 import (
     image_pb2_grpc,
     plugin_pb2_grpc,
     policy_pb2_grpc,
+    route_pb2_grpc,
     secret_pb2_grpc,
     service_image_pb2_grpc,
     stack_pb2_grpc,
@@ -80,6 +81,7 @@ class Client:
         self.secrets = secret_pb2_grpc.SecretServiceStub(channel)
         self.policies = policy_pb2_grpc.PolicyServiceStub(channel)
         self.devices = device_pb2_grpc.DeviceServiceStub(channel)
+        self.routes = route_pb2_grpc.RouteServiceStub(channel)
         self.bindings = binding_pb2_grpc.BindingServiceStub(channel)
         self.volume_moves = volume_move_pb2_grpc.VolumeMoveServiceStub(channel)
         self.faults = fault_pb2_grpc.FaultServiceStub(channel)

@@ -86,6 +86,8 @@ impl ServiceSpec {
             drain_timeout: _,
             named_ports: _,
             prefer_near: _,
+            // `weft route inspect` shows these.
+            routes: _,
             // These come in a header, and are never shown.
             registry_credentials: _,
         } = spec;

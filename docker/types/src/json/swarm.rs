@@ -127,6 +127,8 @@ impl Swarm {
             autolock,
             swarm_tuning: _,
             daemon_grace_period: _,
+            acme_directory: _,
+            acme_ca: _,
             allow_faults,
         } = spec.unwrap_or_default();
         Self {

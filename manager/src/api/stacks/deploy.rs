@@ -30,7 +30,7 @@ use crate::{
     api::{
         by_hand,
         networks::{self, Allocated},
-        plan, secrets, services,
+        plan, route_certificates, secrets, services,
     },
     store::MAX_PROPOSAL_BYTES,
 };
@@ -59,6 +59,7 @@ impl Draft {
         self.check_size()?;
         let before = self.state.clone();
         self.services(&request.services, ids)?;
+        let mut terms = route_certificates::terms(&before);
         // Only now, because services may share a volume.
         for change in self.changes.iter_mut().filter(|change| change.kind == "service") {
             if let Some(service) = change.id.parse().ok().and_then(|id| self.state.service(id)) {
@@ -69,6 +70,7 @@ impl Draft {
                     .extend(weft_manager_controller::affinity::notices(&self.state, service));
                 let ports = &service.spec.ports;
                 change.notices.extend(convert::port::passed_firewalls(&self.state, ports));
+                change.notices.extend(terms.take_if(|_| route_certificates::are_ordered(service)));
             }
         }
         self.remove(&request.prune, obsolete)?;
@@ -227,7 +229,7 @@ fn replacement(present: &Service, mut spec: v1::ServiceSpec) -> v1::UpdateServic
         container.image_pin = convert::container::spec(&present.spec.container).image_pin;
     }
     // `*` alone would keep these settings when their keys are removed from the file.
-    let paths = ["*", "named_ports", "prefer_near", "schedule"];
+    let paths = ["*", "named_ports", "prefer_near", "routes", "schedule"];
     let update_mask = Some(FieldMask { paths: paths.map(str::to_owned).into() });
     v1::UpdateServiceRequest { spec: Some(spec), update_mask, ..Default::default() }
 }

@@ -71,7 +71,10 @@ fn objects(state: &State, stack: &str) -> Vec<(Command, StackChange)> {
 fn users(state: &State, removal: &Command) -> Vec<String> {
     let uses = |spec: &ServiceSpec| match removal {
         Command::RemoveNetwork { id } => spec.networks.iter().any(|usage| usage.network == *id),
-        Command::RemoveSecret { id } => spec.container.secret_versions().any(|used| used.id == *id),
+        Command::RemoveSecret { id } => {
+            spec.container.secret_versions().any(|used| used.id == *id)
+                || state.secret(*id).is_some_and(|it| it.is_certificate_of(spec))
+        }
         _ => false,
     };
     let services = state.services().filter(|service| {

@@ -33,12 +33,13 @@ pub(super) fn unavailable_port(reconciler: &DataplaneReconciler, task: &Task) ->
     ports.find_map(|port| unavailable.get(&port.key()).cloned())
 }
 
-/// Waits until a new task without a health check listens on one of its published TCP ports. Without
+/// Waits until a new task without a health check listens on a published or routed TCP port. Without
 /// such ports it waits for any port, unless it is one of the first tasks of its service. The caller
 /// watches for the end of the process.
 pub(super) async fn wait_listening(runtime: &dyn Runtime, task: &Task, pid: i32) {
     let tcp = task.ports.iter().filter(|port| port.protocol == Protocol::Tcp);
-    let targets: Vec<u16> = tcp.map(|port| port.target).collect();
+    let targets: Vec<u16> =
+        tcp.map(|port| port.target).chain(task.routes.values().copied()).collect();
     let checked = health::command(task.container.health.as_ref()).is_some();
     let deadline = match (targets.is_empty(), task.takes_over) {
         _ if checked || task.status.state == TaskState::Running => return,

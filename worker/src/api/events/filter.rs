@@ -3,7 +3,7 @@
 use weft_model::spec::{Field, Invalid};
 use weft_proto::v1::Event;
 
-const TYPES: [&str; 12] = [
+const TYPES: [&str; 13] = [
     "config",
     "container",
     "daemon",
@@ -13,6 +13,7 @@ const TYPES: [&str; 12] = [
     "network",
     "node",
     "plugin",
+    "route",
     "secret",
     "service",
     "volume",

@@ -99,6 +99,8 @@ pub struct Daemon {
     pub contested: Option<String>,
     /// Reasons why ports of services are not published on this node.
     pub unavailable_ports: Vec<String>,
+    /// Why the node does not serve its routes.
+    pub edge_error: Option<String>,
     /// Containers whose network is not configured, with the errors.
     pub troubled: Vec<(String, String)>,
     /// Containers of this node that failed recently.

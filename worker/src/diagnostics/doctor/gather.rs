@@ -218,6 +218,7 @@ pub fn daemon(worker: &Worker) -> facts::Daemon {
         errors: reconcile_status.errors.clone(),
         contested: reconcile_status.contested.clone(),
         unavailable_ports: reconcile_status.unavailable_ports.values().cloned().collect(),
+        edge_error: reconcile_status.edge_error.clone(),
         troubled: reconcile_status
             .troubled
             .iter()

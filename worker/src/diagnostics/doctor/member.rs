@@ -91,6 +91,14 @@ fn data_plane(daemon: &Daemon) -> Vec<Finding> {
             "stop the program that ss -lntup shows, or publish another port",
         )
     });
+    let ports = ports.chain(daemon.edge_error.iter().map(|why| {
+        Finding::problem(
+            "data-plane",
+            "this node does not serve the routes",
+            why,
+            "stop the program that ss -lntp shows, or give the node the label weft.edge=false",
+        )
+    }));
     let findings: Vec<_> = refused.chain(troubled).chain(ports).chain(contested).collect();
     if findings.is_empty() {
         return vec![Finding::ok("data-plane", "the kernel is up to date")];

@@ -13,7 +13,11 @@ use weft_worker_runtime::Holders;
 use super::ports::{PortHolder, UnavailablePorts};
 use super::{paths::PathMonitor, silent::SilenceMonitor};
 use crate::network::{
-    faults::Faults, firewall::Firewalls, tunnel::Process, tunnel::process::Program,
+    edge::{Edge, SharedPort, WantedEdge},
+    faults::Faults,
+    firewall::Firewalls,
+    tunnel::Process,
+    tunnel::process::Program,
 };
 
 /// Duration after which a reconciliation may be waiting for a userspace WireGuard process that
@@ -42,6 +46,15 @@ pub trait HostKernel: Send + 'static {
         std::future::ready(UnavailablePorts::new())
     }
 
+    /// Runs or stops the proxy for routes, and returns why it does not run if it should.
+    fn serve_routes(
+        &mut self,
+        _: Option<WantedEdge>,
+        _verify: bool,
+    ) -> impl Future<Output = Option<String>> + Send {
+        std::future::ready(None)
+    }
+
     /// Returns the measured MTU of the path from each of the other nodes.
     fn path_mtus(&self) -> PathMtus {
         PathMtus::new()
@@ -68,6 +81,7 @@ pub struct LiveKernel {
     changes: Changes,
     process: Process,
     ports: PortHolder,
+    edge: Edge,
     paths: PathMonitor,
     silent: SilenceMonitor,
     firewalls: Arc<Firewalls>,
@@ -85,7 +99,12 @@ impl LiveKernel {
         let (ports, silent) = (PortHolder::new(holders), SilenceMonitor::new());
         let firewalls = Arc::new(Firewalls::start());
         let faults = Arc::new(Faults::open(run_dir));
-        Ok(Self { faults, reconciler, changes, process, ports, paths, silent, firewalls })
+        let edge = Edge::new(run_dir);
+        Ok(Self { edge, faults, reconciler, changes, process, ports, paths, silent, firewalls })
+    }
+
+    pub fn shared_port(&self) -> Arc<SharedPort> {
+        self.edge.shared_port()
     }
 
     pub fn firewalls(&self) -> Arc<Firewalls> {
@@ -133,6 +152,14 @@ impl HostKernel for LiveKernel {
         Ok(report)
     }
 
+    async fn serve_routes(&mut self, wanted: Option<WantedEdge>, verify: bool) -> Option<String> {
+        let Some(wanted) = wanted else {
+            self.edge.stop().await;
+            return None;
+        };
+        self.edge.serve(wanted, verify).await.err()
+    }
+
     async fn reserve(&mut self, ingress: &Ingress, scope: &Scope) -> UnavailablePorts {
         self.ports.reserve(ingress, scope).await
     }
@@ -154,6 +181,7 @@ impl HostKernel for LiveKernel {
             // If the thread has ended, the next reconciliation reports it.
             _ = self.changes.next() => {}
             () = self.process.ended() => {}
+            () = self.edge.ended() => {}
             () = self.paths.changed() => {}
             () = self.silent.changed() => {}
         }

@@ -21,7 +21,8 @@ use crate::network::desired::{
     without_unreachable,
 };
 use crate::{
-    host::resolv_conf::HostConf, network::defaults::Defaults, network::tunnel::LocalTunnel,
+    host::resolv_conf::HostConf, network::defaults::Defaults, network::edge::WantedEdge,
+    network::tunnel::LocalTunnel,
 };
 
 /// Delay in which changes are collected, so that a burst of tasks costs one reconciliation.
@@ -126,6 +127,9 @@ impl<K: HostKernel> Loop<K> {
                 tracing::info!(objects = repaired, first, "restored changed kernel objects");
             }
             self.publish_names(&seen, view, &services);
+            if seen.source != Source::None {
+                self.serve_routes(&seen, &indexed, cause == Cause::Timer).await;
+            }
             let sandbox_errors = SandboxErrors::new(&desired, &report, |id| {
                 view.network_name(id.parse().ok()?).cloned()
             });
@@ -135,7 +139,8 @@ impl<K: HostKernel> Loop<K> {
                 let report = Report { executed: Vec::new(), ..report };
                 settled = Some(Settled { desired, source: seen.source, report });
                 retry.reset();
-                if self.status_sender.borrow().unavailable_ports.is_empty() {
+                let status = self.status_sender.borrow();
+                if status.unavailable_ports.is_empty() && status.edge_error.is_none() {
                     RESYNC
                 } else {
                     RETRY_MAX
@@ -157,6 +162,20 @@ impl<K: HostKernel> Loop<K> {
         // Subscribers are woken at the end of the round.
         self.status_sender.send_if_modified(|status| {
             status.unavailable_ports = unavailable;
+            false
+        });
+    }
+
+    /// Configures the edge, after the kernel can reach its new tasks.
+    async fn serve_routes(&mut self, seen: &Inputs, indexed: &AssignmentIndex<'_>, verify: bool) {
+        let address = seen.own.as_ref().and_then(|(_, defaults)| defaults.ip);
+        let wanted = indexed.edge().map(|config| WantedEdge { config, address });
+        let error = self.kernel.serve_routes(wanted, verify).await;
+        self.status_sender.send_if_modified(|status| {
+            if let Some(reason) = error.as_ref().filter(|_| status.edge_error != error) {
+                tracing::warn!(reason, "failed to serve the routes");
+            }
+            status.edge_error = error;
             false
         });
     }

@@ -39,4 +39,6 @@ pub struct ReconcileStatus {
     pub contested: Option<String>,
     /// Ports of services that are not published on this node.
     pub unavailable_ports: UnavailablePorts,
+    /// Why this node does not serve the routes that it should.
+    pub edge_error: Option<String>,
 }

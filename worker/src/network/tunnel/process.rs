@@ -10,34 +10,27 @@ use std::{
     ffi::OsString,
     io,
     path::{Path, PathBuf},
-    process::Stdio,
     time::Duration,
 };
 
-use nix::{
-    sys::signal::{Signal, kill},
-    unistd::Pid,
-};
+use nix::{sys::signal::Signal, unistd::Pid};
 use tokio::{
     net::UnixStream,
-    process::{Child, Command},
-    time::{Instant, sleep, timeout},
+    process::Child,
+    time::{Instant, timeout},
 };
 use weft_model::{assignments::RELAYS, schema::level_of};
 use weft_overlay::wireguard::{Client, ClientError, SOCKET};
 use weft_worker_runtime::CgroupParents;
 
 use super::streams::engine_status;
+use crate::network::helper::{
+    END_WITHIN, end, hung_up, is_open, pid, signal, spawn, wait_for_socket,
+};
 
-/// How long the process may take to open its socket.
-const START_WITHIN: Duration = Duration::from_secs(5);
-/// How long it may take to exit after a signal.
-const END_WITHIN: Duration = Duration::from_secs(2);
 /// How long it may take to respond. This normally takes milliseconds, but may take seconds on an
 /// overloaded host.
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
-/// Interval of checks for conditions without an event.
-const POLL: Duration = Duration::from_millis(5);
 /// Minimum lifetime after which the process is restarted without delay.
 const LIVED_WELL: Duration = Duration::from_secs(10);
 /// Minimum and maximum delay before another restart.
@@ -223,36 +216,13 @@ impl Process {
     async fn start(&mut self) -> Result<(), ProcessError> {
         (self.started, self.used) = (Some(Instant::now()), true);
         self.wait = (self.wait * 2).clamp(BACK_OFF.0, BACK_OFF.1);
-        let mut child = Command::new(&self.program.path)
-            .args(&self.program.words)
-            .arg(&self.run_dir)
-            .current_dir("/")
-            .env_clear()
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            // A signal from the daemon's terminal must not reach it.
-            .process_group(0)
-            .spawn()
-            .map_err(ProcessError::Start)?;
-        if let Some(pid) = child.id().and_then(|pid| i32::try_from(pid).ok()) {
-            self.cgroups.hold(pid);
-        }
-        let until = Instant::now() + START_WITHIN;
-        while Instant::now() < until && !matches!(child.try_wait(), Ok(Some(_)) | Err(_)) {
-            // The previous process may accept connections for a moment.
-            if let Some(connection) =
-                self.connect().await.filter(|connection| is_of(connection, &child))
-            {
-                tracing::info!(pid = child.id(), "started the userspace WireGuard process");
-                (self.connection, self.child) = (Some(connection), Some(child));
-                return Ok(());
-            }
-            sleep(POLL).await;
-        }
-        // An unresponsive process would prevent the next one from starting.
-        let _ = child.start_kill();
-        self.child = Some(child);
-        Err(ProcessError::Silent)
+        let words = self.program.words.iter().cloned().chain([self.run_dir.clone().into()]);
+        let child = spawn(&self.program.path, words, &self.cgroups).map_err(ProcessError::Start)?;
+        let child = self.child.insert(child);
+        let connection = wait_for_socket(child, &self.run_dir.join(SOCKET)).await;
+        self.connection = Some(connection.ok_or(ProcessError::Silent)?);
+        tracing::info!(pid = child.id(), "started the userspace WireGuard process");
+        Ok(())
     }
 
     fn forget(&mut self) {
@@ -276,43 +246,4 @@ enum Answer {
 /// Whether an error is more than a timeout (`SO_RCVTIMEO`, socket(7)).
 fn is_over(error: &io::Error) -> bool {
     !matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut)
-}
-
-/// Whether the connection is open. The process sends nothing without a request.
-fn is_open(connection: &UnixStream) -> bool {
-    matches!(connection.try_read(&mut [0]), Err(error) if error.kind() == io::ErrorKind::WouldBlock)
-}
-
-async fn hung_up(connection: &UnixStream) {
-    while is_open(connection) {
-        if connection.readable().await.is_err() {
-            return;
-        }
-    }
-}
-
-/// Returns the process at the other end of the socket.
-fn pid(connection: &UnixStream) -> Option<Pid> {
-    connection.peer_cred().ok()?.pid().map(Pid::from_raw)
-}
-
-fn is_of(connection: &UnixStream, child: &Child) -> bool {
-    pid(connection).and_then(|pid| u32::try_from(pid.as_raw()).ok()) == child.id()
-}
-
-async fn end(connection: &UnixStream) {
-    signal(connection, Signal::SIGTERM).await;
-    if is_open(connection) {
-        signal(connection, Signal::SIGKILL).await;
-    }
-}
-
-/// Sends a signal and waits for the process to exit.
-async fn signal(connection: &UnixStream, signal: Signal) {
-    if let Some(pid) = pid(connection) {
-        // Fails if the process has exited.
-        let _ = kill(pid, signal);
-    }
-    // After a timeout, the caller sends another signal or gives up.
-    let _ = timeout(END_WITHIN, hung_up(connection)).await;
 }

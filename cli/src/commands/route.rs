@@ -1,0 +1,194 @@
+//! `weft route ...`
+
+use std::time::Duration;
+
+use futures::{StreamExt as _, stream};
+use jiff::Timestamp;
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
+use weft_client::{Client, call, request_id};
+use weft_docker_types::{
+    filter::Filters,
+    row::{Columns, Row},
+    text::{escape::what, time},
+};
+use weft_proto::v1;
+
+use super::{
+    Context, MAX_PARALLEL,
+    converge::{self, Goal, Target},
+    details,
+    notices::{print_notices, warn},
+    service, style,
+};
+use crate::{
+    args::{
+        ListArgs,
+        route::{RouteCommand, RouteCreateArgs},
+    },
+    error::{CliError, Result},
+    output::list,
+};
+
+const COLUMNS: Columns = Columns {
+    shown: &[("Name", "ROUTE"), ("Target", "TARGET"), ("Certificate", "CERTIFICATE")],
+    more: &[],
+    id: "Name",
+};
+/// Longest wait for certificates whose orders go well.
+const ORDERED_WITHIN: Duration = Duration::from_secs(120);
+/// Time for which a problem must last: the first packets to a new task can be lost.
+const PROBLEM_LASTS: Duration = Duration::from_secs(4);
+const POLL: Duration = Duration::from_millis(200);
+
+pub async fn run(client: &Client, command: RouteCommand, context: &mut Context<'_>) -> Result {
+    match command {
+        RouteCommand::Create(args) => create(client, args, context).await,
+        RouteCommand::Ls(args) => ls(client, &args, context).await,
+        RouteCommand::Inspect { format, routes } => {
+            details::print(&routes, format.format.as_deref(), context, async |name| {
+                let request = v1::GetRouteRequest { route: name.to_owned() };
+                let answer = call!(client, &what("route inspect", name), routes.get(request))?;
+                Ok(to_json(answer.route.unwrap_or_default()))
+            })
+            .await
+        }
+        RouteCommand::Retry { route } => retry(client, &route, context).await,
+        RouteCommand::Rm { routes } => context.each(&routes, |name| remove(client, name)).await,
+    }
+}
+
+async fn create(client: &Client, args: RouteCreateArgs, context: &mut Context<'_>) -> Result {
+    let RouteCreateArgs { certificate, no_tls, replace, detach, name, target } = args;
+    let before = service::get(client, "route create", &target.0).await?;
+    let certificate = certificate.unwrap_or_default();
+    let spec = Some(v1::RouteSpec { name, port: target.1.into(), certificate, no_tls });
+    let service = before.id.clone();
+    let request = v1::CreateRouteRequest { spec, service, replace, request_id: request_id() };
+    let answer = call!(client, "route create", routes.create(request))?;
+    let spec = answer.route.and_then(|route| route.spec).unwrap_or_default();
+    let service = answer.service.unwrap_or_default();
+    print_notices(&service.notices, context)?;
+    if detach {
+        return context.line(&spec.name);
+    }
+    if before.spec.as_ref().is_some_and(|it| it.routes.is_empty() && it.ports.is_empty()) {
+        writeln!(context.err, "Replacing the tasks to connect them to the ingress network")?;
+        let targets = vec![Target::new(service, Some(&before), Goal::Converge)];
+        converge::wait(client, targets, false, context).await?;
+    }
+    print_readiness(client, "route create", [&spec], context).await
+}
+
+/// Waits for routes, and prints for each that it has answered, or why it has not. The latter is no
+/// failure of the command: names are often pointed to the nodes afterwards.
+pub(super) async fn print_readiness(
+    client: &Client,
+    what: &str,
+    routes: impl IntoIterator<Item = &v1::RouteSpec>,
+    context: &mut Context<'_>,
+) -> Result {
+    context.out.flush()?;
+    let deadline = Instant::now() + ORDERED_WITHIN;
+    let checks = routes.into_iter().map(|route| check(client, what, &route.name, deadline));
+    let mut checks = stream::iter(checks).buffered(MAX_PARALLEL);
+    while let Some(v1::CheckRouteResponse { url, problem, .. }) = checks.next().await.transpose()? {
+        match problem.is_empty() {
+            true => context.line(&format!("{url} is ready"))?,
+            false => warn(&format!("{url} is not ready: {problem}"), context)?,
+        }
+        context.out.flush()?;
+    }
+    Ok(())
+}
+
+async fn check(
+    client: &Client,
+    what: &str,
+    name: &str,
+    deadline: Instant,
+) -> Result<v1::CheckRouteResponse> {
+    let mut first_problem = None;
+    loop {
+        let request = v1::CheckRouteRequest { route: name.to_owned() };
+        let answer = call!(client, what, routes.check(request))?;
+        first_problem = first_problem.or(Some(Instant::now())).filter(|_| !answer.ordering);
+        let lasts = first_problem.is_some_and(|since| since.elapsed() > PROBLEM_LASTS);
+        if answer.problem.is_empty() || lasts || Instant::now() > deadline {
+            return Ok(answer);
+        }
+        sleep(POLL).await;
+    }
+}
+
+async fn retry(client: &Client, name: &str, context: &mut Context<'_>) -> Result {
+    let (what, request) = (what("route retry", name), v1::RetryRouteRequest { route: name.into() });
+    call!(client, &what, routes.retry(request))?;
+    let answer = check(client, &what, name, Instant::now() + ORDERED_WITHIN).await?;
+    if !answer.problem.is_empty() {
+        return Err(CliError::refused(what, answer.problem).or_hint("weft route ls"));
+    }
+    context.line(&format!("{} is ready", answer.url))
+}
+
+async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Result {
+    let filters = Filters::new(&args.filters, &["name", "service"])?;
+    let answer = call!(client, "route ls", routes.list(v1::ListRoutesRequest {}))?;
+    let now = (context.now)();
+    let rows = answer.routes.into_iter().filter_map(|route| {
+        let spec = route.spec.filter(|spec| {
+            filters.prefix_of("name", &spec.name) && filters.word("service", &route.service)
+        })?;
+        Some(Row::new([
+            ("Name", spec.name),
+            ("Target", format!("{}:{}", route.service, spec.port)),
+            ("Certificate", route.certificate.map_or("none".into(), |it| summary(&it, now))),
+        ]))
+    });
+    list::print(COLUMNS, &Vec::from_iter(rows), style(args), context.out)?;
+    print_notices(&answer.notices, context)
+}
+
+fn summary(certificate: &v1::RouteCertificate, now: Timestamp) -> String {
+    let v1::RouteCertificate { secret, expires, next_order, problem, .. } = certificate;
+    let validity = expires.as_ref().and_then(time::timestamp).map(|end| {
+        format!("{} {}", if end > now { "until" } else { "expired" }, end.strftime("%Y-%m-%d"))
+    });
+    let next = next_order.as_ref().and_then(time::timestamp).map(|at| {
+        format!("; next order in {}", time::human(at.as_second() - now.as_second()).to_lowercase())
+    });
+    match (validity, problem.as_str(), next.unwrap_or_default()) {
+        (Some(validity), ..) if !secret.is_empty() => format!("{validity} (secret {secret})"),
+        (Some(validity), "", _) => validity,
+        (Some(validity), _, next) => format!("{validity}; not renewed: {problem}{next}"),
+        (None, "", _) => "ordering".to_owned(),
+        (None, _, next) => format!("waiting: {problem}{next}"),
+    }
+}
+
+fn to_json(route: v1::Route) -> Value {
+    let spec = route.spec.unwrap_or_default();
+    let certificate = route.certificate.map(|it| {
+        let [expires, next] = [it.expires, it.next_order].map(|at| Some(time::rfc3339(Some(&at?))));
+        json!({
+            "Secret": it.secret,
+            "Issuer": it.issuer,
+            "ExpiresAt": expires,
+            "NextOrderAt": next,
+            "Problem": it.problem,
+        })
+    });
+    json!({
+        "Name": spec.name,
+        "URL": route.url,
+        "Service": route.service,
+        "Port": spec.port,
+        "Certificate": certificate,
+    })
+}
+
+async fn remove(client: &Client, name: &str) -> Result<String> {
+    let request = v1::RemoveRouteRequest { route: name.to_owned(), request_id: request_id() };
+    call!(client, &what("route rm", name), routes.remove(request))?;
+    Ok(name.to_owned())
+}

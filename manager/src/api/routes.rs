@@ -1,0 +1,233 @@
+//! The route API. A route is part of its service, so each change is an update of that.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use tonic::{Code, Request, Response, Status};
+use weft_manager_controller::ids::IdSource;
+use weft_model::{
+    Command, Service, State, Time,
+    acme::OrderStep,
+    spec::{HTTPS_PORT, Route, RouteTls},
+};
+use weft_proto::{
+    convert::{
+        port::short_list,
+        route,
+        status::{hinted, refused},
+    },
+    v1::{self, route_service_server::RouteService},
+    well_known::FieldMask,
+};
+
+use super::{Answer, Api, route_certificates as certificates, services};
+use crate::{https::visit::Visit, resolve, shared::named};
+
+/// Longest wait of a check for all edges to have the route.
+const EDGES_WITHIN: Duration = Duration::from_millis(500);
+
+#[tonic::async_trait]
+impl RouteService for Api {
+    async fn create(
+        &self,
+        request: Request<v1::CreateRouteRequest>,
+    ) -> Answer<v1::CreateRouteResponse> {
+        let (manager, request) = (self.manager()?, request.into_inner());
+        let spec = request.spec.clone().unwrap_or_default();
+        let choice = |state: &State, _: &mut dyn IdSource| {
+            Ok((creation(state, &request, &spec)?, certificates::terms(state)))
+        };
+        let terms = manager.core.decide_all(named(&request)?, choice).await?.flatten();
+        let state = manager.view();
+        let (owner, route) = find(&state, &spec.name)?;
+        let mut service = services::changed(&state, &owner.id.to_string())?;
+        service.notices.extend(terms.filter(|_| route.tls == RouteTls::Acme));
+        let route = View::of(&state, manager.core.clock.now()).to_wire(owner, route);
+        Ok(Response::new(v1::CreateRouteResponse { route: Some(route), service: Some(service) }))
+    }
+
+    async fn list(&self, _: Request<v1::ListRoutesRequest>) -> Answer<v1::ListRoutesResponse> {
+        let manager = self.manager()?;
+        let state = manager.current().await?;
+        let view = View::of(&state, manager.core.clock.now());
+        let mut all = Vec::from_iter(state.routes());
+        all.sort_by_key(|(_, route)| (&route.host, &route.path));
+        let notices = Vec::from_iter(all.first().and_then(|_| unserved(&state)));
+        let routes = all.into_iter().map(|(service, route)| view.to_wire(service, route)).collect();
+        Ok(Response::new(v1::ListRoutesResponse { routes, notices }))
+    }
+
+    async fn get(&self, request: Request<v1::GetRouteRequest>) -> Answer<v1::GetRouteResponse> {
+        let manager = self.manager()?;
+        let state = manager.current().await?;
+        let (service, route) = find(&state, &request.get_ref().route)?;
+        let route = View::of(&state, manager.core.clock.now()).to_wire(service, route);
+        Ok(Response::new(v1::GetRouteResponse { route: Some(route) }))
+    }
+
+    async fn remove(
+        &self,
+        request: Request<v1::RemoveRouteRequest>,
+    ) -> Answer<v1::RemoveRouteResponse> {
+        let request = request.into_inner();
+        let choice = |state: &State, _: &mut dyn IdSource| {
+            let (service, route) = find(state, &request.route)?;
+            update(state, service, Some(route), None)
+        };
+        self.manager()?.decide(named(&request)?, choice).await?;
+        Ok(Response::new(v1::RemoveRouteResponse {}))
+    }
+
+    async fn check(
+        &self,
+        request: Request<v1::CheckRouteRequest>,
+    ) -> Answer<v1::CheckRouteResponse> {
+        let manager = self.manager()?;
+        let state = manager.current().await?;
+        let (service, route) = find(&state, &request.get_ref().route)?;
+        manager.core.wait_for_edges(EDGES_WITHIN).await;
+        let checked = View::of(&state, manager.core.clock.now()).check(service, route).await;
+        let (problem, ordering) = match checked {
+            Ok(()) => (String::new(), false),
+            Err(Unready::Ordering) => ("its certificate is being ordered".to_owned(), true),
+            Err(Unready::Problem(mut problem)) => {
+                problem.extend(unserved(&state).map(|nodes| format!("; {nodes}")));
+                (problem, false)
+            }
+        };
+        Ok(Response::new(v1::CheckRouteResponse { url: route.url(), problem, ordering }))
+    }
+
+    async fn retry(
+        &self,
+        request: Request<v1::RetryRouteRequest>,
+    ) -> Answer<v1::RetryRouteResponse> {
+        let choice = |state: &State, _: &mut dyn IdSource| {
+            let host = find(state, &request.get_ref().route)?.1.host.clone();
+            if state.routed_hosts().get(host.as_str()) != Some(&&RouteTls::Acme) {
+                let message = format!("no certificate is ordered for {host}");
+                return Err(hinted(Code::FailedPrecondition, message, Some("weft route ls")));
+            }
+            Ok(Command::NoteOrder { host, step: OrderStep::Retry })
+        };
+        self.manager()?.decide(None, choice).await?;
+        Ok(Response::new(v1::RetryRouteResponse {}))
+    }
+}
+
+fn find<'a>(state: &'a State, name: &str) -> Result<(&'a Service, &'a Route), Status> {
+    state.route(name).map(|(service, route)| (&**service, route)).map_err(|error| refused(&error))
+}
+
+fn creation(
+    state: &State,
+    request: &v1::CreateRouteRequest,
+    spec: &v1::RouteSpec,
+) -> Result<Vec<Command>, Status> {
+    let service = resolve::service(state, &request.service)?;
+    let (present, mut commands) = (state.route(&spec.name).ok(), Vec::new());
+    if let Some((owner, old)) = present {
+        if !request.replace {
+            let message = format!("route {old} already leads to {}:{}", owner.spec.name, old.port);
+            return Err(hinted(Code::AlreadyExists, message, Some("to change it, add --replace")));
+        }
+        if owner.id != service.id {
+            commands.push(update(state, owner, Some(old), None)?);
+        }
+    }
+    let last = update(state, &service, present.map(|(_, old)| old), Some(spec.clone()))?;
+    // An update without changes would lose the previous spec, or resume a paused update.
+    if !matches!(&last, Command::UpdateService { spec, .. } if spec.routes == service.spec.routes) {
+        commands.push(last);
+    }
+    Ok(commands)
+}
+
+fn update(
+    state: &State,
+    service: &Service,
+    removed: Option<&Route>,
+    added: Option<v1::RouteSpec>,
+) -> Result<Command, Status> {
+    let kept = service.spec.routes.iter().filter(|route| Some(*route) != removed);
+    let routes = kept.map(route::spec).chain(added).collect();
+    let request = v1::UpdateServiceRequest {
+        spec: Some(v1::ServiceSpec { routes, ..Default::default() }),
+        update_mask: Some(FieldMask { paths: vec!["routes".to_owned()] }),
+        ..Default::default()
+    };
+    services::requested_update(state, service, &request)
+}
+
+/// Says which nodes should serve the routes and do not.
+fn unserved(state: &State) -> Option<String> {
+    let edges = || state.nodes().filter(|node| node.is_edge()).map(|node| &node.description);
+    if edges().next().is_none() {
+        return Some("no node serves routes; see their label weft.edge".to_owned());
+    }
+    let port = format!("{HTTPS_PORT}/tcp");
+    let failing = edges().filter(|node| node.unavailable_ports.contains(&port));
+    let names = short_list(&failing.map(|node| node.hostname.clone()).collect());
+    (!names.is_empty())
+        .then(|| format!("routes are not served on {names} (weft doctor there shows why)"))
+}
+
+enum Unready {
+    Ordering,
+    Problem(String),
+}
+
+impl From<String> for Unready {
+    fn from(problem: String) -> Self {
+        Self::Problem(problem)
+    }
+}
+
+struct View<'a> {
+    state: &'a State,
+    hosts: BTreeMap<&'a str, &'a RouteTls>,
+    now: Time,
+}
+
+impl<'a> View<'a> {
+    fn of(state: &'a State, now: Time) -> Self {
+        Self { state, hosts: state.routed_hosts(), now }
+    }
+
+    /// Returns the origin of the route's certificate, which another route of its host may decide.
+    fn tls(&self, route: &Route) -> Option<&RouteTls> {
+        self.hosts.get(route.host.as_str()).copied().filter(|_| route.tls != RouteTls::Off)
+    }
+
+    fn to_wire(&self, service: &Service, route: &Route) -> v1::Route {
+        let certificate = |tls| certificates::to_wire(self.state, &route.host, tls, self.now);
+        v1::Route {
+            spec: Some(route::spec(route)),
+            service: service.spec.name.clone(),
+            url: route.url(),
+            certificate: self.tls(route).map(certificate),
+        }
+    }
+
+    async fn check(&self, service: &Service, route: &Route) -> Result<(), Unready> {
+        let leaf =
+            self.tls(route).and_then(|tls| certificates::served(self.state, &route.host, tls));
+        // The clock of the authority may be a little ahead.
+        let soon = self.now + Duration::from_secs(60);
+        let leaf = leaf.filter(|leaf| leaf.begins < soon && self.now < leaf.expires);
+        if let Some(missing) = self.to_wire(service, route).certificate.filter(|_| leaf.is_none()) {
+            return Err(match (missing.secret.as_str(), missing.problem.as_str()) {
+                ("", "") => Unready::Ordering,
+                ("", problem) => format!("no certificate: {problem}").into(),
+                (name, _) => {
+                    format!("the certificate in secret {name} has expired, or is not valid yet")
+                        .into()
+                }
+            });
+        }
+        if !self.state.tasks_of(service.id).any(|task| task.is_ready()) {
+            return Err(format!("service {} has no running task", service.spec.name).into());
+        }
+        let visit = Visit::of(self.state, &route.host).await?;
+        Ok(visit.route(route, leaf.as_ref().map(|leaf| &leaf.der)).await?)
+    }
+}

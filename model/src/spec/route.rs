@@ -1,0 +1,121 @@
+//! Routes: the host names and paths under which the nodes serve a service on ports 80 and 443.
+
+use std::{collections::BTreeSet, fmt, net::Ipv4Addr};
+
+use serde::{Deserialize, Serialize};
+
+use super::{Field, Invalid};
+
+pub const HTTP_PORT: u16 = 80;
+pub const HTTPS_PORT: u16 = 443;
+/// Maximum number of routes of a service.
+const ROUTES_MAX: usize = 100;
+const HOST_MAX: usize = 253;
+const LABEL_MAX: usize = 63;
+const PATH_MAX: usize = 255;
+
+/// Origin of the certificate of a route. Of those of one host, the smallest is used.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum RouteTls {
+    /// The newest content of the secret with this name.
+    Secret(String),
+    Acme,
+    /// Plain HTTP.
+    Off,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename = "RouteSpec")]
+pub struct Route {
+    /// In lower case; `*` as the first label stands for any one label.
+    pub host: String,
+    /// Empty, or whole segments such as `/api`.
+    pub path: String,
+    /// TCP port of the tasks.
+    pub port: u16,
+    pub tls: RouteTls,
+}
+
+/// Writes the name of the route, which is unique in the cluster.
+impl fmt::Display for Route {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}", self.host, self.path)
+    }
+}
+
+impl Route {
+    /// Splits a name, or the URL that a browser shows, into host and path as they are stored.
+    pub fn split(name: &str) -> (String, String) {
+        let url = name.split_once("://").filter(|(it, _)| it.eq_ignore_ascii_case("https"));
+        let name = url.map_or(name, |(_, rest)| rest);
+        let (host, path) = name.split_at(name.find('/').unwrap_or(name.len()));
+        let host = host.strip_suffix('.').unwrap_or(host);
+        (host.to_ascii_lowercase(), path.trim_end_matches('/').to_owned())
+    }
+
+    pub fn url(&self) -> String {
+        format!("{}://{self}", if self.tls == RouteTls::Off { "http" } else { "https" })
+    }
+
+    /// Returns whether the certificate is in the secret with this name.
+    pub fn uses_secret(&self, name: &str) -> bool {
+        matches!(&self.tls, RouteTls::Secret(own) if own.eq_ignore_ascii_case(name))
+    }
+
+    fn check(&self) -> Result<(), Invalid> {
+        let invalid =
+            |reason: &str, hint: &str| Err(Invalid::new(Field::Route, self, reason).hint(hint));
+        let is_label = |label: &str| {
+            (1..=LABEL_MAX).contains(&label.len())
+                && label.trim_matches('-') == label
+                && label.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
+        };
+        let is_segment = |segment: &str| {
+            !["", ".", ".."].contains(&segment)
+                && segment.chars().all(|c| c.is_ascii_alphanumeric() || "-._~@+".contains(c))
+        };
+        let name = self.host.strip_prefix("*.").unwrap_or(&self.host);
+        if !name.is_ascii() {
+            return invalid(
+                "the host is not ASCII",
+                "write it in Punycode, which begins with xn--",
+            );
+        }
+        if name.contains(':') {
+            let hint = "routes use ports 80 and 443; for plain HTTP, turn TLS off";
+            return invalid("the host has a scheme or a port", hint);
+        }
+        if name.len() > HOST_MAX || !name.split('.').all(is_label) {
+            return invalid("the host is not a DNS name", "write it like shop.example.com");
+        }
+        if self.path.len() > PATH_MAX || !self.path.split('/').skip(1).all(is_segment) {
+            let reason = format!("a path has at most {PATH_MAX} letters, digits and \"/-._~@+\"");
+            return invalid(&reason, "write it like /api, which includes everything below it");
+        }
+        if self.tls != RouteTls::Off && name.parse::<Ipv4Addr>().is_ok() {
+            return invalid("HTTPS needs a name, not an address", "use a name, or turn TLS off");
+        }
+        if self.tls == RouteTls::Acme && name != self.host {
+            let hint = "give the route a certificate from a secret";
+            return invalid("a certificate for a wildcard cannot be ordered", hint);
+        }
+        Ok(())
+    }
+}
+
+/// Validates the routes of a service. `obstacle` is a reason why it can have none.
+pub(super) fn check_routes(routes: &[Route], obstacle: Option<&str>) -> Result<(), Invalid> {
+    if let Some(route) = routes.get(ROUTES_MAX) {
+        let reason = format!("a service has at most {ROUTES_MAX} routes");
+        return Err(Invalid::new(Field::Route, route, reason));
+    }
+    let mut seen = BTreeSet::new();
+    for route in routes {
+        route.check()?;
+        let twice = (!seen.insert((&route.host, &route.path))).then_some("is given twice");
+        if let Some(reason) = obstacle.or(twice) {
+            return Err(Invalid::new(Field::Route, route, reason));
+        }
+    }
+    Ok(())
+}

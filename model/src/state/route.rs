@@ -1,0 +1,196 @@
+//! Routes of services, and the certificates of their hosts.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use super::{
+    State,
+    difference::{Pair, of_maps},
+    not_found,
+};
+use crate::{
+    acme::{HostCertificate, LETS_ENCRYPT, OrderStep},
+    command::Applied,
+    id::ServiceId,
+    object::{Node, Service},
+    rejected::Rejected,
+    secret::{Secret, SecretData, SecretKind},
+    spec::{HTTP_PORT, HTTPS_PORT, Protocol, Route, RouteTls, ServiceSpec},
+};
+
+/// Maximum number of routes in a cluster. Every edge has all of them.
+const ROUTES_MAX: usize = 1_000;
+/// Label of a node that overrides whether it serves routes.
+const EDGE_LABEL: &str = "weft.edge";
+
+impl Node {
+    /// Returns whether the node serves the routes, and so has the keys of their certificates.
+    pub fn is_edge(&self) -> bool {
+        let label = self.spec.labels.get(EDGE_LABEL);
+        label
+            .and_then(|it| it.to_ascii_lowercase().parse().ok())
+            .unwrap_or(!self.description.closed)
+    }
+}
+
+impl State {
+    pub fn routes(&self) -> impl Iterator<Item = (&Arc<Service>, &Route)> {
+        self.publishing_services()
+            .flat_map(|it| it.spec.routes.iter().map(move |route| (it, route)))
+    }
+
+    /// Finds a route by `HOST[/PATH]`.
+    pub fn route(&self, name: &str) -> Result<(&Arc<Service>, &Route), Rejected> {
+        let (host, path) = Route::split(name);
+        let found = self.routes().find(|(_, route)| route.host == host && route.path == path);
+        found.ok_or_else(|| not_found("route", crate::spec::escape(name, 100)))
+    }
+
+    /// Returns the hosts of all routes, each with the origin of its certificate.
+    pub fn routed_hosts(&self) -> BTreeMap<&str, &RouteTls> {
+        let mut hosts = BTreeMap::new();
+        for (_, route) in self.routes() {
+            let tls = hosts.entry(route.host.as_str()).or_insert(&route.tls);
+            *tls = std::cmp::min(*tls, &route.tls);
+        }
+        hosts
+    }
+
+    /// Returns the chain and key that the edges use for a host.
+    pub fn served_certificate(&self, host: &str, tls: &RouteTls) -> Option<&SecretData> {
+        match tls {
+            RouteTls::Secret(name) => Some(&self.certificate_secret(name)?.data),
+            RouteTls::Acme => Some(&self.host_certificate(host)?.issued.as_ref()?.pem),
+            RouteTls::Off => None,
+        }
+    }
+
+    fn certificate_secret(&self, name: &str) -> Option<&Arc<Secret>> {
+        self.secrets(SecretKind::Secret).find(|it| it.spec.name.eq_ignore_ascii_case(name))
+    }
+
+    pub fn host_certificate(&self, host: &str) -> Option<&Arc<HostCertificate>> {
+        self.host_certificates.get(host)
+    }
+
+    /// Returns the records of all hosts, also of those that no longer have a route.
+    pub fn host_certificates(&self) -> impl Iterator<Item = (&String, &Arc<HostCertificate>)> {
+        self.host_certificates.iter()
+    }
+
+    pub fn changed_certificates<'a>(&'a self, next: &'a Self) -> Vec<Pair<'a, HostCertificate>> {
+        of_maps(&self.host_certificates, &next.host_certificates)
+    }
+
+    /// Returns whether the edges may need other certificates or challenges in `next`.
+    pub(super) fn changes_hosts(&self, next: &Self) -> bool {
+        next.routes().next().is_some()
+            && !(self.changed_certificates(next).is_empty()
+                && of_maps(&self.secrets, &next.secrets).is_empty())
+    }
+
+    pub fn acme_directory(&self) -> &str {
+        self.cluster().and_then(|it| it.spec.acme_directory.as_deref()).unwrap_or(LETS_ENCRYPT)
+    }
+
+    /// Returns the key of the cluster's account at any authority, as PKCS #8.
+    pub fn acme_key(&self) -> Option<&SecretData> {
+        self.acme_key.as_ref()
+    }
+
+    pub(super) fn set_acme_key(&mut self, key: &SecretData) -> Applied {
+        self.acme_key.get_or_insert_with(|| key.clone());
+        Applied::default()
+    }
+
+    pub(super) fn note_order(&mut self, host: &str, step: &OrderStep) -> Applied {
+        let known = self.host_certificate(host).cloned();
+        let mut next = Arc::unwrap_or_clone(known.unwrap_or_default());
+        next.take(step.clone(), self.now);
+        if next == HostCertificate::default() {
+            self.host_certificates.remove_mut(host);
+        } else {
+            self.host_certificates.insert_mut(host.to_owned(), Arc::new(next));
+        }
+        Applied::default()
+    }
+
+    /// Gives the tasks that an update does not replace the routes of their service.
+    pub(super) fn reroute_tasks(&mut self, service: &Service) {
+        let ports = service.spec.routed_ports();
+        let current = self.tasks_of(service.id).filter(|task| {
+            task.is_live() && task.spec_version == service.spec_version && task.routes != ports
+        });
+        for id in current.map(|task| task.id).collect::<Vec<_>>() {
+            self.change_task(id, |task| task.routes = Arc::clone(&ports));
+        }
+    }
+
+    /// Rejects routes that another service has, or whose secret is missing.
+    pub(super) fn check_routes(
+        &self,
+        own: Option<ServiceId>,
+        spec: &ServiceSpec,
+    ) -> Result<(), Rejected> {
+        self.check_edge_ports(own, spec)?;
+        let others = || self.routes().filter(|(service, _)| Some(service.id) != own);
+        for route in &spec.routes {
+            let same = others().find(|(_, it)| it.host == route.host && it.path == route.path);
+            if let Some((service, _)) = same {
+                return Err(Rejected::Forbidden {
+                    what: format!("route {route} already exists"),
+                    why: format!("it leads to service {}", service.spec.name),
+                    hint: format!("choose another host or path, or: weft route rm {route}"),
+                });
+            }
+            if let RouteTls::Secret(name) = &route.tls {
+                let missing = || not_found("secret", crate::spec::escape(name, 100));
+                self.certificate_secret(name).ok_or_else(missing)?;
+            }
+        }
+        if !spec.routes.is_empty() && others().count() + spec.routes.len() > ROUTES_MAX {
+            return Err(Rejected::Exhausted {
+                pool: "the number of routes".to_owned(),
+                detail: format!("a cluster has at most {ROUTES_MAX}"),
+                hint: "remove one: weft route ls".to_owned(),
+            });
+        }
+        Ok(())
+    }
+
+    /// Rejects a cluster with both routes and another user of their ports.
+    fn check_edge_ports(&self, own: Option<ServiceId>, spec: &ServiceSpec) -> Result<(), Rejected> {
+        let is_edge = |port: &u16| [HTTP_PORT, HTTPS_PORT].contains(port);
+        let published = |spec: &ServiceSpec| {
+            let mut tcp = spec.ports.iter().filter(|it| it.protocol == Protocol::Tcp);
+            tcp.find(|it| is_edge(&it.published)).map(|it| (it.published, it.target))
+        };
+        let others = self.publishing_services().filter(|it| Some(it.id) != own);
+        let mut all = others.map(|it| &*it.spec).chain([spec]);
+        if let Some(route) = spec.routes.first() {
+            let what = format!("route {route} needs ports {HTTP_PORT} and {HTTPS_PORT}");
+            if let Some(((port, target), name)) =
+                all.find_map(|it| Some((published(it)?, &it.name)))
+            {
+                let hint = format!("weft service update --publish-rm {target} {name}");
+                let why = format!("service {name} publishes port {port}");
+                return Err(Rejected::Forbidden { what, why, hint });
+            }
+            let mut edges = self.nodes().filter(|it| it.is_edge()).map(|it| &it.description);
+            if let Some(node) = edges.find(|it| is_edge(&it.address.port())) {
+                let name = &node.hostname;
+                let hint = format!("weft node update --label-add {EDGE_LABEL}=false {name}");
+                let why = format!("{} is the cluster port of node {name}", node.address.port());
+                return Err(Rejected::Forbidden { what, why, hint });
+            }
+        } else if let Some((port, _)) = published(spec)
+            && let Some((route, name)) = all.find_map(|it| Some((it.routes.first()?, &it.name)))
+        {
+            return Err(Rejected::Forbidden {
+                what: format!("port {port}/tcp cannot be published"),
+                why: format!("it is already in use by route {route} of service {name}"),
+                hint: "choose another port, or share this one: weft route create".to_owned(),
+            });
+        }
+        Ok(())
+    }
+}

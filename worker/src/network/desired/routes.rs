@@ -1,0 +1,64 @@
+//! The configuration of the edge.
+
+use std::{collections::BTreeMap, net::SocketAddr};
+
+use weft_edge::{Certificate, Config};
+use weft_model::{
+    AttachmentId, ServiceId,
+    acme::PROBE_TOKEN,
+    assignments::{EndpointItem, HostItem, Visibility},
+    spec::RouteTls,
+};
+
+use super::AssignmentIndex;
+
+impl AssignmentIndex<'_> {
+    /// Returns `None` if this node serves no routes.
+    pub(crate) fn edge(&self) -> Option<Config> {
+        let cluster = self.cluster.filter(|_| !self.routes.is_empty())?;
+        let (serving, mut config) = (self.serving_on_ingress(), Config::default());
+        for (service, item) in &self.routes {
+            for route in &item.routes {
+                let name = route.to_string();
+                let tasks = serving.get(service).into_iter().flatten().filter_map(|(id, task)| {
+                    let port = item.earlier.get(id).and_then(|ports| ports.get(&name));
+                    let address = task.addresses.iter().find(|address| address.is_ipv4())?;
+                    Some(SocketAddr::new(*address, *port.unwrap_or(&route.port)))
+                });
+                config.routes.push(weft_edge::Route {
+                    host: route.host.clone(),
+                    path: route.path.clone(),
+                    tasks: tasks.collect(),
+                    redirect: route.tls != RouteTls::Off,
+                });
+            }
+        }
+        config.certificates.extend(self.hosts.iter().filter_map(|host| certificate(host)));
+        config.challenges.extend(self.hosts.iter().filter_map(|host| host.challenge.clone()));
+        config.challenges.insert(PROBE_TOKEN.to_owned(), cluster.id.to_string());
+        Some(config)
+    }
+
+    /// Returns the tasks that get new requests from this node.
+    fn serving_on_ingress(&self) -> BTreeMap<ServiceId, Vec<(AttachmentId, &EndpointItem)>> {
+        let mut serving = BTreeMap::<_, Vec<_>>::new();
+        for (id, task) in self.endpoints.iter().filter(|(_, it)| it.visible == Visibility::Shown) {
+            let on_ingress =
+                self.networks.get(&task.network).is_some_and(|it| it.ingress.is_some());
+            if let Some(service) = task.service.filter(|_| on_ingress) {
+                serving.entry(service).or_default().push((*id, *task));
+            }
+        }
+        for tasks in serving.values_mut() {
+            if tasks.iter().any(|(_, task)| self.is_near(task)) {
+                tasks.retain(|(_, task)| self.is_near(task));
+            }
+        }
+        serving
+    }
+}
+
+fn certificate(host: &HostItem) -> Option<Certificate> {
+    let pem = host.certificate.as_ref()?.text();
+    Some(Certificate { hosts: vec![host.name.clone()], chain: pem.clone(), key: pem })
+}
