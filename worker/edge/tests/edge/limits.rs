@@ -55,9 +55,11 @@ async fn one_client_cannot_take_all_connections() {
 async fn streams_are_limited_and_end_with_their_client() {
     let edge = Edge::start(&[]).await;
     let mut client = edge.http2().await;
-    until(async || client.current_max_send_streams() == 128).await;
-    let waiting = client.send_request(request("/wait"));
-    until(async || edge.task.requests.load(SeqCst) == 1).await;
+    body(client.send_request(request("/")).await.unwrap()).await;
+    let waiting = Vec::from_iter((0..140).map(|_| client.send_request(request("/wait"))));
+    until(async || edge.task.requests.load(SeqCst) > 128).await;
+    has(&get("a.test", "/").await, "200 OK");
+    assert_eq!(edge.task.requests.load(SeqCst), 1 + 128 + 1);
     drop(waiting);
     until(async || edge.task.open.load(SeqCst) == 0).await;
 }
