@@ -1,5 +1,6 @@
 //! Converts a stack file, which `weft_compose` has read, to the specs of the API.
 
+mod build;
 mod container;
 mod deploy;
 mod mounts;
@@ -19,12 +20,18 @@ use weft_docker_types::{
 use weft_model::{NetworkId, spec::Invalid, stack};
 use weft_proto::{convert, v1};
 
+pub use build::Build;
+
 use crate::error::CliError;
 
 /// The objects of one or more stacks.
 #[derive(Default)]
 pub struct Deployment {
     pub request: v1::DeployStackRequest,
+    /// By the name of the service.
+    pub builds: BTreeMap<String, Build>,
+    /// Services without an `image` that keep the one of their last build.
+    pub unbuilt: Vec<String>,
     /// The place in a file of each `KIND NAME`.
     origins: BTreeMap<String, String>,
     /// Counts the contents of files, and the settings that each mount copies from its volume.
@@ -43,6 +50,8 @@ pub enum Purpose {
     /// Checks the values. As in Docker, images and the files of secrets may still be missing.
     Check,
     Deploy,
+    /// Deploys, and uses the `build` keys.
+    Build,
     /// Also creates networks that no service of the file uses.
     Import,
 }

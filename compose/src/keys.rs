@@ -58,7 +58,7 @@ const SERVICE: Shape = Object(&[
     ("volumes", List(&Short(short::mount, &MOUNT))),
     ("secrets configs", List(&Short(|node, _| wrap(node, &["source"]), &SECRET_USE))),
     ("ulimits", Named(&Short(|node, _| wrap(node, &["soft", "hard"]), &ULIMIT))),
-    ("build", Ignored("Weft builds no images; build and push the `image` first")),
+    ("build", Tolerated(&Short(|node, _| wrap(node, &["context"]), &BUILD))),
     ("container_name", Ignored("containers are named after their tasks; use a network alias")),
     ("expose", Ignored("services on a common network reach all of each other's ports")),
     ("links external_links", Ignored("services on a common network find each other by name")),
@@ -78,6 +78,20 @@ const SERVICE: Shape = Object(&[
     ("post_start pre_stop", Refused("run the command from the `entrypoint`")),
     ("use_api_socket", Refused("mount the socket in `volumes`")),
     ("models provider", MODELS),
+]);
+
+const CONTEXT: Shape = Short(short::build_context, &Text);
+const BUILD: Shape = Object(&[
+    ("context", CONTEXT),
+    ("additional_contexts", Short(short::pairs, &Named(&CONTEXT))),
+    ("dockerfile dockerfile_inline target network shm_size", Text),
+    ("args labels", PAIRS),
+    ("no_cache pull", Boolean),
+    ("platforms cache_from cache_to", TEXTS),
+    ("ssh", Short(short::assignments, &TEXTS)),
+    ("extra_hosts", Short(short::hosts, &TEXTS)),
+    ("secrets", List(&Short(|node, _| wrap(node, &["source"]), &SECRET_USE))),
+    ("entitlements isolation privileged provenance sbom tags ulimits", UNSUPPORTED),
 ]);
 
 const EXTENDS: Shape = Object(&[("service", Text), ("file", File)]);

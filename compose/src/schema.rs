@@ -30,6 +30,8 @@ pub enum Shape {
     Object(Keys),
     /// A value with short forms, which the function expands.
     Short(fn(&mut Node, &mut Checker<'_>) -> Result<()>, &'static Shape),
+    /// A value that not every command needs. An invalid one gets a warning, and becomes null.
+    Tolerated(&'static Shape),
     /// A key that only describes something, and is dropped without a warning.
     Comment,
     /// A key without effect, and the reason.
@@ -57,6 +59,13 @@ impl Checker<'_> {
             Shape::Short(expand, long) => {
                 expand(node, self)?;
                 self.check(node, long)
+            }
+            Shape::Tolerated(shape) => {
+                if let Err(error) = self.check(node, shape) {
+                    self.warnings.push(error);
+                    (node.value, node.tag) = (Value::Null, Tag::Override);
+                }
+                Ok(())
             }
             Shape::List(shape) => self.list(node, shape),
             Shape::Named(shape) => {

@@ -38,6 +38,14 @@ pub(crate) fn pairs(node: &mut Node, _: &mut Checker<'_>) -> Result<()> {
     Ok(())
 }
 
+/// Makes the context of a build absolute, unless it is a URL.
+pub(crate) fn build_context(node: &mut Node, checker: &mut Checker<'_>) -> Result<()> {
+    let text = node.text();
+    let is_url =
+        text.starts_with("git@") || (text.starts_with(char::is_alphabetic) && text.contains("://"));
+    if is_url { Ok(()) } else { checker.check(node, &Shape::File) }
+}
+
 /// Converts a mapping of host names to a list of `NAME:ADDRESS`.
 pub(crate) fn hosts(node: &mut Node, checker: &mut Checker<'_>) -> Result<()> {
     joined(node, ':', checker)

@@ -140,7 +140,8 @@ fn env_files_are_read_raw_or_parsed() {
 #[test]
 fn warnings_name_file_line_and_key() {
     for (keys, warning) in [
-        ("build: .", "1.yml:3: services.web.build: ignored: Weft builds no images"),
+        ("build: {contxt: .}", "1.yml:3: services.web.build.contxt: unknown key"),
+        ("expose: [80]", "1.yml:3: services.web.expose: ignored: services on a common"),
         ("user: $UNSET", "1.yml:3: services.web.user: the variable UNSET is not set"),
         ("depends_on:\n- db", "1.yml:4: services.web.depends_on[0]: ignored: the stack has no"),
         ("depends_on: [web]", "depend on each other"),

@@ -1,5 +1,6 @@
 //! Image archives of `docker save` and `podman save`, OCI archives and OCI layouts.
 
+mod file;
 mod layout;
 mod load;
 mod oci;
@@ -14,6 +15,7 @@ use crate::name::ImageName;
 use crate::platform::PlatformError;
 use crate::{store, tar};
 
+pub use file::{Packed, Section};
 pub use layout::LayoutPath;
 
 /// File with Docker's list of the images in an archive.
@@ -50,6 +52,8 @@ pub enum Error {
          \"docker save\", not with \"docker export\""
     )]
     NoImages,
+    #[error("not a tar archive, or one that is cut off")]
+    NotTar,
     #[error("missing in the archive: {0}")]
     Missing(String),
     #[error("{path} is damaged: its digest is {found}")]

@@ -37,8 +37,53 @@ pub enum ImageCommand {
     Rm(ImageRmArgs),
     #[command(flatten)]
     Verb(ImageVerb),
+    /// Send an image from this machine to the cluster, without a registry
+    Send(SendArgs),
     /// Remove unused images
     Prune(ImagePruneArgs),
+}
+
+#[derive(Debug, Args)]
+pub struct SendArgs {
+    /// Program that has the image [default: the first that does]
+    #[arg(long, value_name = "PROGRAM", ignore_case = true, conflicts_with = "input")]
+    pub from: Option<Source>,
+    /// Read from a Docker or OCI archive, or from STDIN with "-"
+    #[arg(short, long, value_name = "FILE")]
+    pub input: Option<PathBuf>,
+    /// Do not show the progress
+    #[arg(short, long)]
+    pub quiet: bool,
+    /// Name of the image; with --input, its new name or the one to select
+    #[arg(required_unless_present = "input")]
+    pub image: Option<String>,
+}
+
+/// A program that builds images.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Tool {
+    Docker,
+    Podman,
+    Buildah,
+}
+
+/// A program that stores images.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Source {
+    Docker,
+    Podman,
+    Buildah,
+    Weft,
+}
+
+impl From<Tool> for Source {
+    fn from(tool: Tool) -> Self {
+        match tool {
+            Tool::Docker => Self::Docker,
+            Tool::Podman => Self::Podman,
+            Tool::Buildah => Self::Buildah,
+        }
+    }
 }
 
 /// When `run` and `create` pull the image.

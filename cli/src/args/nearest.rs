@@ -1,7 +1,6 @@
 //! Hints for Docker's commands and flags that Weft does not have: the closest alternative.
 
-const BUILD: &str =
-    "build the image with another program, then load it: docker save IMAGE | weft load";
+const BUILD: &str = "build the image with another program, then send it: weft image send IMAGE";
 const STACKS: &str = "weft stack deploy -c FILE NAME";
 const STOP: &str = "use weft stop CONTAINER and weft start CONTAINER";
 

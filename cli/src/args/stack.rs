@@ -68,6 +68,12 @@ pub struct StackDeployArgs {
     /// Remove the services, networks, secrets and configs that the files no longer have
     #[arg(long)]
     pub prune: bool,
+    /// Build the images of services that have a `build` key, and send them to the cluster
+    #[arg(long)]
+    pub build: bool,
+    /// Program that builds [default: the first that works]
+    #[arg(long, value_name = "PROGRAM", ignore_case = true, requires = "build")]
+    pub builder: Option<super::image::Tool>,
     #[command(flatten)]
     pub flags: DeployFlags,
     /// Name of the stack [default: `name` in the file]

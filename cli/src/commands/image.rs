@@ -2,10 +2,13 @@
 
 mod archive;
 pub mod credentials;
+pub mod destination;
 pub mod layer;
 mod missing;
 pub mod pin;
 pub(super) mod progress;
+mod send;
+pub mod tool;
 mod transfer;
 pub mod usage;
 
@@ -49,6 +52,7 @@ pub async fn run(client: &Client, command: ImageCommand, context: &mut Context<'
         ImageCommand::Inspect(args) => inspect_images(client, &args, context).await,
         ImageCommand::Rm(args) => rm(client, &args, context).await,
         ImageCommand::Verb(command) => verb(client, command, context).await,
+        ImageCommand::Send(args) => send::send(client, &args, context).await,
         ImageCommand::Prune(args) => prune(client, &args, context).await,
     }
 }

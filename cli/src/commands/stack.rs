@@ -1,5 +1,6 @@
 //! `weft stack ...`
 
+mod build;
 pub mod deploy;
 pub mod files;
 mod remove;
@@ -32,7 +33,8 @@ const COLUMNS: Columns =
 pub async fn run(client: &Client, command: StackCommand, context: &mut Context<'_>) -> Result {
     match command {
         StackCommand::Deploy(args) => {
-            let (what, deployment) = ("stack deploy", files::deployment(&args, context)?);
+            let (what, mut deployment) = ("stack deploy", files::deployment(&args, context)?);
+            build::build(client, &args, &mut deployment, context).await?;
             let deployed = deploy::deploy(client, what, deployment, &args.flags, context).await?;
             deployed.wait(client, what, &args.flags, context).await
         }

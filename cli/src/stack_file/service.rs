@@ -42,7 +42,10 @@ impl Converter<'_> {
             self.deploy_key(&mut spec, key, node)?;
             validate(&spec, node)?;
         }
-        if self.purpose != Purpose::Check || service.get("image").is_some() {
+        if let Some(image) = self.add_build(&spec.name, service)? {
+            spec.labels.extend(self.stack.map(|_| (stack::IMAGE.into(), image.clone())));
+            spec.container.get_or_insert_default().image = image;
+        } else if self.purpose != Purpose::Check || service.get("image").is_some() {
             let image = service.require("image")?;
             if image.text().ends_with(':') {
                 return Err(image
@@ -58,7 +61,7 @@ impl Converter<'_> {
 
     fn service_key(&mut self, spec: &mut v1::ServiceSpec, key: &str, node: &Node) -> Result<()> {
         match key {
-            "image" | "labels" | "networks" | "network_mode" | "deploy" | "scale" => {}
+            "image" | "build" | "labels" | "networks" | "network_mode" | "deploy" | "scale" => {}
             "restart" => spec.restart = Some(deploy::restart(node)?),
             "x-weft-drain-timeout" => spec.drain_timeout = Some(node.parse(duration)?),
             "x-weft-max-concurrent" => deploy::max_concurrent(spec, node)?,

@@ -36,10 +36,20 @@ struct Contents<'a> {
 /// An entry of Docker's list.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Listed {
-    config: String,
+pub(super) struct Listed {
+    pub config: String,
     repo_tags: Option<Vec<String>>,
     layers: Option<Vec<String>>,
+}
+
+impl Listed {
+    pub(super) fn layers(&self) -> &[String] {
+        self.layers.as_deref().unwrap_or_default()
+    }
+
+    pub(super) fn names(&self) -> Vec<ImageName> {
+        self.repo_tags.iter().flatten().filter_map(|tag| tag.parse().ok()).collect()
+    }
 }
 
 impl Store {
@@ -66,10 +76,8 @@ impl<'a> Contents<'a> {
             let Some(path) = text(&member.path) else { continue };
             match member.kind {
                 Kind::Symlink => {
-                    let is_absolute = member.link.starts_with(b"/");
-                    let dir = if is_absolute { &[][..] } else { split(path.as_bytes()).0 };
-                    let target = join(dir, &member.link);
-                    self.links.extend(text(&target).map(|target| (path, target)));
+                    self.links
+                        .extend(symlink_target(&path, &member.link).map(|target| (path, target)));
                 }
                 Kind::HardLink => {
                     self.links.extend(text(&member.link).map(|target| (path, target)));
@@ -127,28 +135,20 @@ impl<'a> Contents<'a> {
     }
 
     fn commit_listed(&self, store: &Store, listed: &Listed) -> Result<Loaded, Error> {
-        let path = self.resolve(&listed.config);
+        let path = resolve(&self.links, &listed.config);
         let config = self.documents.get(&path).ok_or_else(|| Error::Missing(path.clone()))?;
-        let layers = listed.layers.as_deref().unwrap_or_default();
+        let layers = listed.layers();
         let diff_ids = diff_ids(&path, config, layers.len())?;
         for (path, diff_id) in layers.iter().zip(&diff_ids) {
             self.check(store, path, diff_id)?;
         }
-        let tags = listed.repo_tags.as_deref().unwrap_or_default();
-        let names: Vec<ImageName> = tags.iter().filter_map(|tag| tag.parse().ok()).collect();
+        let names = listed.names();
         let image = NewImage { config, manifest: None, names: &names };
         Ok(Loaded { id: store.commit(&image)?, names })
     }
 
-    /// Returns the path of the file that a name in a manifest leads to.
-    fn resolve(&self, name: &str) -> String {
-        let path = text(name.as_bytes()).unwrap_or_default();
-        let chain = std::iter::successors(Some(&path), |path| self.links.get(*path));
-        chain.take(MAX_LINKS).last().cloned().unwrap_or_default()
-    }
-
     fn check(&self, store: &Store, path: &str, diff_id: &Digest) -> Result<(), Error> {
-        match self.layers.get(&self.resolve(path)) {
+        match self.layers.get(&resolve(&self.links, path)) {
             Some(found) if found == diff_id => Ok(()),
             Some(found) => {
                 let (path, found, expected) = (path.to_owned(), *found, *diff_id);
@@ -163,7 +163,7 @@ impl<'a> Contents<'a> {
 impl Blobs for Contents<'_> {
     fn document(&self, digest: &Digest) -> Result<Vec<u8>, Error> {
         let path = blob_path(digest);
-        self.documents.get(&self.resolve(&path)).cloned().ok_or(Error::Missing(path))
+        self.documents.get(&resolve(&self.links, &path)).cloned().ok_or(Error::Missing(path))
     }
 
     fn layer(&self, store: &Store, blob: &Digest, diff_id: &Digest) -> Result<(), Error> {
@@ -171,8 +171,20 @@ impl Blobs for Contents<'_> {
     }
 }
 
+/// Returns the path of the file that a name in a manifest leads to.
+pub(super) fn resolve(links: &BTreeMap<String, String>, name: &str) -> String {
+    let path = text(name.as_bytes()).unwrap_or_default();
+    let chain = std::iter::successors(Some(&path), |path| links.get(*path));
+    chain.take(MAX_LINKS).last().cloned().unwrap_or_default()
+}
+
+pub(super) fn symlink_target(path: &str, link: &[u8]) -> Option<String> {
+    let dir = if link.starts_with(b"/") { &[][..] } else { split(path.as_bytes()).0 };
+    text(&join(dir, link))
+}
+
 /// Returns the path in the form that manifests use, or `None` if they cannot refer to it.
-fn text(path: &[u8]) -> Option<String> {
+pub(super) fn text(path: &[u8]) -> Option<String> {
     String::from_utf8(clean(path)).ok()
 }
 

@@ -2,7 +2,7 @@
 
 use super::{Error, IMAGE_NAME, Loaded, REF_NAME, blob_path, diff_ids};
 use crate::digest::Digest;
-use crate::manifest::{Descriptor, Document, Index};
+use crate::manifest::{Descriptor, Document, Index, Manifest};
 use crate::name::ImageName;
 use crate::platform::Platform;
 use crate::store::{NewImage, Store};
@@ -18,7 +18,6 @@ pub(super) trait Blobs {
     fn layer(&self, store: &Store, blob: &Digest, diff_id: &Digest) -> Result<(), Error>;
 }
 
-/// Loads the image that a descriptor refers to, directly or through indexes.
 pub(super) fn load(
     store: &Store,
     blobs: &impl Blobs,
@@ -26,31 +25,39 @@ pub(super) fn load(
     platform: &Platform,
 ) -> Result<Loaded, Error> {
     let names: Vec<ImageName> = name(descriptor).into_iter().collect();
-    let mut descriptor = descriptor.clone();
+    let read = &|digest: &Digest| blobs.document(digest);
+    let (bytes, manifest) = find(read, descriptor, platform)?;
+    let config = checked(read, &manifest.config.digest)?;
+    let diff_ids = diff_ids(&blob_path(&manifest.config.digest), &config, manifest.layers.len())?;
+    let _hold = store.hold(&diff_ids);
+    for (layer, diff_id) in manifest.layers.iter().zip(&diff_ids) {
+        blobs.layer(store, &layer.digest, diff_id)?;
+    }
+    let image = NewImage { config: &config, manifest: Some(&bytes), names: &names };
+    Ok(Loaded { id: store.commit(&image)?, names })
+}
+
+type ReadDocument<'a> = &'a dyn Fn(&Digest) -> Result<Vec<u8>, Error>;
+
+/// Returns the manifest that a descriptor refers to, directly or through indexes, with its bytes.
+pub(super) fn find(
+    read: ReadDocument<'_>,
+    descriptor: &Descriptor,
+    platform: &Platform,
+) -> Result<(Vec<u8>, Manifest), Error> {
+    let mut digest = descriptor.digest;
     for _ in 0..MAX_DEPTH {
-        let bytes = checked(blobs, &descriptor.digest)?;
-        let manifest = match Document::parse(&bytes)? {
-            Document::Index(index) => {
-                descriptor = index.select(platform)?.clone();
-                continue;
-            }
-            Document::Manifest(manifest) => manifest,
-        };
-        let config = checked(blobs, &manifest.config.digest)?;
-        let diff_ids =
-            diff_ids(&blob_path(&manifest.config.digest), &config, manifest.layers.len())?;
-        let _hold = store.hold(&diff_ids);
-        for (layer, diff_id) in manifest.layers.iter().zip(&diff_ids) {
-            blobs.layer(store, &layer.digest, diff_id)?;
+        let bytes = checked(read, &digest)?;
+        match Document::parse(&bytes)? {
+            Document::Index(index) => digest = index.select(platform)?.digest,
+            Document::Manifest(manifest) => return Ok((bytes, manifest)),
         }
-        let image = NewImage { config: &config, manifest: Some(&bytes), names: &names };
-        return Ok(Loaded { id: store.commit(&image)?, names });
     }
     Err(Error::Missing("an image manifest (there are only indexes)".to_owned()))
 }
 
-fn checked(blobs: &impl Blobs, digest: &Digest) -> Result<Vec<u8>, Error> {
-    let bytes = blobs.document(digest)?;
+fn checked(read: ReadDocument<'_>, digest: &Digest) -> Result<Vec<u8>, Error> {
+    let bytes = read(digest)?;
     match Digest::of(&bytes) {
         found if found == *digest => Ok(bytes),
         found => Err(Error::Damaged { path: blob_path(digest), found }),
@@ -75,7 +82,7 @@ pub(super) fn roots<'a>(
 }
 
 /// Returns the image's name from its annotations. A tag alone is not a name.
-fn name(descriptor: &Descriptor) -> Option<ImageName> {
+pub(super) fn name(descriptor: &Descriptor) -> Option<ImageName> {
     let text = |key| descriptor.annotations.get(key);
     let whole = text(REF_NAME).filter(|name| name.contains([':', '/']));
     text(IMAGE_NAME).or(whole)?.parse().ok()

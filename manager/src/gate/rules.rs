@@ -247,6 +247,8 @@ pub const RULES: &[Rule] = &[
     call("/weft.v1.ImageService/Remove", Callers::API, Named),
     call("/weft.v1.ImageService/Prune", Callers::API, Named),
     stream("/weft.v1.ImageService/Load", Callers::API, Named),
+    call("/weft.v1.ImageService/Offer", Callers::API, Named),
+    stream("/weft.v1.ImageService/PutLayer", Callers::API, Named),
     // The files of an image may contain secrets.
     stream("/weft.v1.ImageService/Save", Callers::API, Named),
     call("/weft.v1.ImageService/Login", Callers::API, Named),

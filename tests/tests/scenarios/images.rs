@@ -3,6 +3,7 @@
 mod disk;
 mod layers;
 mod registries;
+mod sending;
 mod services;
 mod settings;
 

@@ -236,6 +236,35 @@ impl ImageService for ImageApi {
         Ok(Response::new(v1::LoadImagesResponse { images: images.collect() }))
     }
 
+    async fn offer(
+        &self,
+        request: Request<v1::OfferImageRequest>,
+    ) -> Reply<v1::OfferImageResponse> {
+        let v1::OfferImageRequest { config, names } = request.into_inner();
+        let names = names.iter().map(|name| parse_tag(name)).collect::<Result<_, _>>()?;
+        let id = Digest::of(&config);
+        let missing = self.images().offer(config, names).await.map_err(image_status)?;
+        if missing.is_empty() {
+            announce("load", &id.to_string());
+        }
+        let missing = missing.into_iter().map(String::from).collect();
+        let node_id = self.images().node_id().unwrap_or_default();
+        Ok(Response::new(v1::OfferImageResponse { missing, node_id }))
+    }
+
+    async fn put_layer(
+        &self,
+        request: Request<Streaming<v1::PutLayerRequest>>,
+    ) -> Reply<v1::PutLayerResponse> {
+        let mut parts = request.into_inner();
+        let first = parts.message().await?.unwrap_or_default();
+        let diff_id = first.diff_id.parse::<Digest>();
+        let diff_id = diff_id.map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let pieces = stream::iter([Ok(first)]).chain(parts).map(|part| Ok(part?.data.into()));
+        self.images().put_layer(diff_id, pieces).await.map_err(image_status)?;
+        Ok(Response::new(v1::PutLayerResponse {}))
+    }
+
     async fn save(&self, request: Request<v1::SaveImagesRequest>) -> Reply<Self::SaveStream> {
         let names = request.into_inner().images;
         if names.is_empty() {

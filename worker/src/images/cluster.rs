@@ -41,6 +41,10 @@ impl Cluster {
         Self { identity, managers }
     }
 
+    pub(super) fn node_id(&self) -> String {
+        self.identity.subject().node_id
+    }
+
     pub(super) fn is_manager(&self) -> bool {
         self.identity.subject().role == weft_identity::Role::Manager
     }

@@ -11,6 +11,7 @@ mod credentials;
 mod error;
 mod housekeeping;
 mod merge;
+mod offer;
 mod pin;
 mod pull;
 mod push;
@@ -229,6 +230,10 @@ impl Images {
 
     fn cluster(&self) -> Option<Arc<Cluster>> {
         lock(&self.cluster).clone()
+    }
+
+    pub(crate) fn node_id(&self) -> Option<String> {
+        self.cluster().map(|cluster| cluster.node_id())
     }
 
     pub fn store(&self) -> &Arc<Store> {

@@ -35,7 +35,7 @@ pub async fn deploy(
 ) -> Result<Deployed> {
     let mut request = std::mem::take(&mut deployment.request);
     let before = services(client, what).await?;
-    pin_images(client, &mut request.services, &before, flags, context).await?;
+    pin_images(client, &mut request.services, &before, &deployment.unbuilt, flags, context).await?;
     (request.plan, request.request_id) = (flags.plan, request_id());
     request.refuse_if_stuck = !flags.wait.detach;
     let answer = retry!(client, stacks.deploy(request.clone()));
@@ -128,6 +128,7 @@ async fn pin_images(
     client: &Client,
     specs: &mut [v1::ServiceSpec],
     before: &Services,
+    unbuilt: &[String],
     flags: &DeployFlags,
     context: &mut Context<'_>,
 ) -> Result {
@@ -135,7 +136,15 @@ async fn pin_images(
     for spec in specs {
         let image = pin::image_of(spec).to_owned();
         let old = before.get(&spec.name).and_then(|old| old.spec.as_ref()).map(pin::image_of);
+        // No registry is asked for a name that the user has not chosen.
+        let is_unbuilt = unbuilt.contains(&spec.name);
+        if is_unbuilt && old != Some(image.as_str()) {
+            let error = CliError::refused(&spec.name, "the service has no image yet");
+            return Err(error.or_hint("add --build, or give the service an `image`"));
+        }
+        let is_built = spec.container.as_ref().is_some_and(|it| it.image_pin.is_some());
         let no_resolve_image = match flags.resolve_image {
+            _ if is_built || is_unbuilt => true,
             ResolveImage::Always => false,
             ResolveImage::Changed => old == Some(image.as_str()),
             ResolveImage::Never => true,

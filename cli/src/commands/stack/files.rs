@@ -40,7 +40,8 @@ pub fn read_deployment(
     let name = name(args, project)?;
     all.request.prune = name.clone().filter(|_| args.prune).unwrap_or_default();
     let (stack, deployment) = (name.as_deref(), &mut all);
-    Converter { project, stack, purpose: Purpose::Deploy, deployment, warnings }.convert()?;
+    let purpose = if args.build { Purpose::Build } else { Purpose::Deploy };
+    Converter { project, stack, purpose, deployment, warnings }.convert()?;
     let request = &all.request;
     if request.services.is_empty() && request.networks.is_empty() && request.secrets.is_empty() {
         let hint = "add `services`, or remove the stack: weft stack rm NAME";

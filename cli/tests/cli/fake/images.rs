@@ -71,6 +71,12 @@ serve!(ImageService, fake, {
         let deleted = vec!["sha256:01".into()];
         PruneImagesResponse { untagged, deleted, reclaimed: 1_500_000 }
     }
+    fn offer(request: OfferImageRequest) -> OfferImageResponse {
+        OfferImageResponse::default()
+    }
+    fn put_layer(parts: Streaming<PutLayerRequest>) -> PutLayerResponse {
+        PutLayerResponse {}
+    }
     fn load(parts: Streaming<LoadImagesRequest>) -> LoadImagesResponse {
         while let Some(part) = parts.next().await {
             fake.state().loaded.extend(part?.data);
