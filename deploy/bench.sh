@@ -2,8 +2,8 @@
 # Runs the benchmarks and writes the results to docs/reference/benchmarks.md.
 #
 #   FIGURES="flow names"   only these, of: flow create names memory outage run bridge publish connections crowd
-#                          encrypted engine writes workers images balancing propagation faults labs
 #                          copies moves million
+#                          encrypted engine writes workers images send edge balancing propagation faults labs
 #   PEER=0                 without Docker and the other programs for comparison; does not change the page
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -12,10 +12,11 @@ read -ra figures <<<"${FIGURES:-}"
 # Returns whether FIGURES selects a benchmark.
 wanted() { [ ${#figures[@]} -eq 0 ] || [[ " ${figures[*]} " == *" $1 "* ]]; }
 
-if wanted labs; then deploy/setup.sh lab; fi
+if wanted labs || wanted edge; then deploy/setup.sh lab; fi
 export WEFT_LAB_CACHE=${WEFT_LAB_CACHE:-$PWD/target/lab}
 needs=(iperf3:iperf3 dnsperf:dnsperf)
 if wanted encrypted || wanted engine || wanted anywhere; then needs+=(ethtool:ethtool ping:iputils-ping); fi
+if wanted edge; then needs+=(wrk:wrk); fi
 if [ "${PEER:-1}" != 0 ]; then
   needs+=(/usr/sbin/dockerd:docker.io /usr/bin/docker:docker.io iptables:iptables)
   if wanted copies; then needs+=(rsync:rsync); fi
@@ -51,6 +52,14 @@ if [ "${PEER:-1}" != 0 ] && wanted encrypted && [ ! -d target/peers/testing ]; t
   # The version of stable releases is older than its segmentation offloads.
   echo "downloading: wireguard-go of Debian testing"
   deploy/unpack.sh testing target/peers/testing wireguard-go || true
+fi
+if [ "${PEER:-1}" != 0 ] && wanted edge && [ ! -d target/peers/proxies ]; then
+  command -v micromamba >/dev/null || {
+    echo "error: micromamba is missing: it installs Caddy and Traefik from conda-forge" >&2
+    echo "hint: install it, or set PEER=0" >&2
+    exit 1
+  }
+  micromamba create -q -y -p "$PWD/target/peers/proxies" -c conda-forge 'caddy=2.11' 'traefik=3.7'
 fi
 
 cargo build --release -p weft --bins --examples

@@ -12,6 +12,7 @@ mod cluster;
 mod connections;
 mod create;
 mod crowd;
+mod edge;
 mod encrypted;
 mod engine;
 mod faults;
@@ -30,6 +31,7 @@ mod ours;
 mod outage;
 mod report;
 mod run;
+mod send;
 mod services;
 mod stats;
 mod stream;
@@ -39,7 +41,7 @@ mod volumes;
 use std::process::ExitCode;
 
 /// All figures by name.
-const FIGURES: [(&str, fn(&figure::Bench)); 23] = [
+const FIGURES: [(&str, fn(&figure::Bench)); 25] = [
     ("flow", flow::run),
     ("balancing", services::balancing),
     ("propagation", services::propagation),
@@ -54,6 +56,8 @@ const FIGURES: [(&str, fn(&figure::Bench)); 23] = [
     ("copies", volumes::copies),
     ("moves", volumes::moves),
     ("million", volumes::million),
+    ("send", send::run),
+    ("edge", edge::run),
     ("bridge", bridge::bridge),
     ("publish", bridge::publish),
     ("connections", connections::run),
