@@ -2,7 +2,7 @@
 # Runs the benchmarks and writes the results to docs/reference/benchmarks.md.
 #
 #   FIGURES="flow names"   only these, of: flow create names memory outage run bridge publish connections crowd
-#                          copies moves million
+#                          copies moves million first-answer
 #                          encrypted engine writes workers images send edge balancing propagation faults labs
 #   PEER=0                 without Docker and the other programs for comparison; does not change the page
 set -euo pipefail
@@ -12,7 +12,7 @@ read -ra figures <<<"${FIGURES:-}"
 # Returns whether FIGURES selects a benchmark.
 wanted() { [ ${#figures[@]} -eq 0 ] || [[ " ${figures[*]} " == *" $1 "* ]]; }
 
-if wanted labs || wanted edge; then deploy/setup.sh lab; fi
+if wanted labs || wanted edge || wanted first-answer; then deploy/setup.sh lab; fi
 export WEFT_LAB_CACHE=${WEFT_LAB_CACHE:-$PWD/target/lab}
 needs=(iperf3:iperf3 dnsperf:dnsperf)
 if wanted encrypted || wanted engine || wanted anywhere; then needs+=(ethtool:ethtool ping:iputils-ping); fi

@@ -17,7 +17,7 @@ pub use lab::{
     netns::{enter, inside},
     pebble::Pebble,
     registry::{ARCHITECTURE, MockRegistry, Registry},
-    servers::{Laptop, ssh_config},
+    servers::Laptop,
     site::Site,
     snapshot::Snapshot,
     teardown,

@@ -17,6 +17,7 @@ mod encrypted;
 mod engine;
 mod faults;
 mod figure;
+mod first_answer;
 mod flow;
 mod image;
 mod images;
@@ -41,11 +42,12 @@ mod volumes;
 use std::process::ExitCode;
 
 /// All figures by name.
-const FIGURES: [(&str, fn(&figure::Bench)); 25] = [
+const FIGURES: [(&str, fn(&figure::Bench)); 26] = [
     ("flow", flow::run),
     ("balancing", services::balancing),
     ("propagation", services::propagation),
     ("create", create::run),
+    ("first-answer", first_answer::run),
     ("names", names::run),
     ("memory", memory::run),
     ("outage", outage::run),

@@ -15,6 +15,7 @@ mod plugin;
 pub mod registry;
 mod rootfs;
 pub mod servers;
+mod shop;
 pub mod site;
 pub mod snapshot;
 mod switch;

@@ -33,7 +33,7 @@ pub struct Laptop {
 }
 
 /// Writes the keys `host` and `user` to a directory, and a `config` for ssh that trusts only them.
-pub fn ssh_config(dir: &Path) {
+fn ssh_config(dir: &Path) {
     let script = r#"
         for key in host user; do ssh-keygen -q -t ed25519 -N '' -f $key; done
         echo "* $(cat host.pub)" >known_hosts

@@ -7,3 +7,4 @@ mod kernels;
 mod lab;
 mod nodes;
 mod scripts;
+mod servers;
