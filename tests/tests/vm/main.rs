@@ -6,5 +6,6 @@
 mod kernels;
 mod lab;
 mod nodes;
+mod relays;
 mod scripts;
 mod servers;
