@@ -45,7 +45,9 @@ pub(crate) fn run(draft: &mut Draft, ids: &mut dyn IdSource) {
 
 /// Stops the tasks whose successors can take over.
 fn hand_over(draft: &mut Draft, rollout: &Rollout<'_>, phases: &Phases<'_>) {
-    let mut room = room(rollout, phases, |_, phase| matches!(phase, Phase::Changing));
+    // A node that was silent returns with successors beyond the batch.
+    let mut room =
+        room(rollout, phases, |_, phase| matches!(phase, Phase::Changing | Phase::Watched(_)));
     for (_, phase) in phases {
         match *phase {
             Phase::Yielding(old) if room > 0 || !serves(draft.state(), old) => {

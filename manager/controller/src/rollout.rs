@@ -191,8 +191,11 @@ impl<'a> Rollout<'a> {
     fn with_both(&self, old: &'a Task, new: &Task) -> Phase<'a> {
         let state = &self.state;
         if serves(state, new) {
-            // The old task is the way back if the first new one fails at once.
-            let overlaps = self.order(old.slot) == UpdateOrder::StartFirst;
+            // The old task is the way back if the first new one fails at once. With stop-first,
+            // both run only after the old one's node has returned.
+            let overlaps = self.order(old.slot) == UpdateOrder::StartFirst
+                || (self.service.update_in_progress().is_some()
+                    && !volumes::is_exclusive(state, self.service, old.slot));
             let until = self.watched_until(new, UpdateConfig::MONITOR).filter(|_| overlaps);
             return Phase::Overlapping(old, until.unwrap_or(self.now));
         }

@@ -7,7 +7,7 @@ use std::{
 
 use weft_model::{
     Command, Desired, Service, ServiceId, Task, TaskState,
-    object::Slot,
+    object::{NodeState, Slot},
     spec::{Availability, FailureAction, UpdateOrder},
 };
 
@@ -75,7 +75,13 @@ impl World {
         if !is_excluded && *task.container == service.spec.container {
             return Err("it has the wanted spec".to_owned());
         }
-        let successor = others.first().ok_or("it has no successor")?;
+        let is_away = |other: &Task| {
+            other
+                .node
+                .and_then(|node| self.state.node(node))
+                .is_some_and(|node| node.state == NodeState::Down)
+        };
+        let successor = others.iter().find(|other| !is_away(other)).ok_or("it has no successor")?;
         let is_bound = !task.container.mounts.is_empty();
         if successor.node.is_none() {
             self.count("eviction");
