@@ -4,6 +4,8 @@ use std::sync::atomic::Ordering::SeqCst;
 
 use crate::{fixture::*, task::Task};
 
+const SEEDS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fuzz/corpus/edge_request");
+
 #[tokio::test]
 async fn host_and_longest_path_select_the_route() {
     let mut edge = Edge::start(&[]).await;
@@ -123,9 +125,20 @@ async fn only_unsent_requests_go_to_another_task() {
 
 #[test]
 fn seeds_of_the_fuzzer_reach_the_task() {
-    let seeds = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fuzz/corpus/edge_request");
     for (name, requests) in [("chunked", 1), ("pipeline", 2), ("http2", 1), ("dots", 0)] {
-        let seed = std::fs::read(format!("{seeds}/{name}")).unwrap();
+        let seed = std::fs::read(format!("{SEEDS}/{name}")).unwrap();
         assert_eq!(weft_edge::fuzzing::client_sends(&seed), requests, "{name}");
+    }
+}
+
+#[test]
+fn no_changed_byte_gets_a_request_past_the_checks() {
+    for seed in std::fs::read_dir(SEEDS).unwrap() {
+        let seed = std::fs::read(seed.unwrap().path()).unwrap();
+        for at in 0..seed.len() {
+            for byte in *b"\0\n\r /.:1\xff" {
+                weft_edge::fuzzing::client_sends(&[&seed[..at], &[byte], &seed[at + 1..]].concat());
+            }
+        }
     }
 }
