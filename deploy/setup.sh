@@ -55,6 +55,8 @@ if [ ${#missing[@]} -gt 0 ]; then
   echo "installing: ${missing[*]}"
   "${root[@]}" apt-get update -qq
   "${root[@]}" apt-get install -y -qq --no-install-recommends "${missing[@]}" </dev/null >/dev/null
+  # apt removes a tool that conflicts with a new one, such as qemu-utils of backports.
+  [ -n "${WEFT_SETUP_AGAIN:-}" ] || WEFT_SETUP_AGAIN=1 exec "$0" "$@"
 fi
 # Clients for the tests of the Docker API are only unpacked, because their packages would start daemons.
 clients=/usr/local/lib/weft-tests
