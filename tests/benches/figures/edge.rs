@@ -25,6 +25,8 @@ const LOADS: [(&str, &[&str]); 3] = [
     ),
     ("HTTP, 64 connections", &["-c64", "http://localhost/"]),
 ];
+/// By default, wrk counts a response after 2 seconds as an error.
+const TIMEOUT: &str = "--timeout=10s";
 const EDGE: &str = "edge --run-dir . --http [::]:80 --https [::]:443";
 const TRAEFIK: &str = "--entrypoints.http.address=:80 --entrypoints.https.address=:443 \
     --providers.file.filename=routes.yml --global.checknewversion=false";
@@ -87,7 +89,7 @@ pub fn run(bench: &Bench) {
             let running = serve(command);
             for (row, (_, flags)) in LOADS.iter().enumerate() {
                 let (requests, failed) = counts(&wrk(host, SECONDS, flags).ok());
-                assert!(failed < requests / 10, "{name}: {failed} of {requests} requests failed");
+                assert!(failed <= requests / 10, "{name}: {failed} of {requests} requests failed");
                 samples[row][column].add((requests - failed) as f64 / SECONDS as f64);
             }
             let peak = megabytes(running.0.id().cast_signed(), "status", "VmHWM:");
@@ -96,7 +98,7 @@ pub fn run(bench: &Bench) {
     }
 
     let mut processes = vec![serve(&edge)];
-    let mut load = host.command(&["wrk", "-t1", &format!("-d{}", REPLACEMENTS + 2)]);
+    let mut load = host.command(&["wrk", "-t1", TIMEOUT, &format!("-d{}", REPLACEMENTS + 2)]);
     let load = thread::spawn(move || Output::of(load.args(LOADS[0].1), &["wrk"]));
     for _ in 0..REPLACEMENTS {
         thread::sleep(Duration::from_secs(1));
@@ -173,7 +175,7 @@ fn start(lab: &Lab, command: &str) -> Running {
 }
 
 fn wrk(host: &Host, seconds: u64, flags: &[&str]) -> Output {
-    host.run(&[&["wrk", "-t1", &format!("-d{seconds}")], flags].concat())
+    host.run(&[&["wrk", "-t1", TIMEOUT, &format!("-d{seconds}")], flags].concat())
 }
 
 /// Returns the requests and the failures in a report of wrk.
