@@ -77,8 +77,11 @@ pub struct Stream {
 impl Stream {
     pub fn new(socket: TcpStream, handover: &Handover) -> io::Result<Self> {
         socket.set_nonblocking(true)?;
-        socket.set_nodelay(true)?;
-        limit_unsent(&socket, UNSENT)?;
+        // A connection that the edge has passed on is a Unix socket, which lacks these options.
+        if socket.local_addr().is_ok() {
+            socket.set_nodelay(true)?;
+            limit_unsent(&socket, UNSENT)?;
+        }
         Ok(Self {
             socket,
             sending: Direction::new(&handover.sending)?,

@@ -8,15 +8,15 @@ use std::{
     collections::BTreeSet,
     io::{self, ErrorKind},
     net::SocketAddr,
-    os::fd::AsFd as _,
+    os::fd::{AsFd as _, OwnedFd},
     path::{Path, PathBuf},
     time::Duration,
 };
 
 use rustls::{ConnectionTrafficSecrets, ExtractedSecrets};
 use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::TcpStream,
+    io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader},
+    net::{TcpStream, UnixStream},
     sync::watch,
     task::JoinSet,
     time::{sleep, timeout},
@@ -109,7 +109,7 @@ impl Streams {
         }
         let (socket, session) = stream.into_inner();
         let secrets = session.dangerous_extract_secrets().map_err(io::Error::other)?;
-        self.hand_over(socket, handover(number, true, secrets)?).await
+        self.hand_over(socket.into_std()?.into(), handover(number, true, secrets)?).await
     }
 
     /// Accepts a connection with [`Purpose::Relay`], if this node relays for its sender.
@@ -128,8 +128,7 @@ impl Streams {
         };
         timeout(ACCEPT_WITHIN, answer).await??;
         let (pipe, session) = connection.into_tls().into_inner();
-        let socket = (pipe as Box<dyn Any + Send>).downcast::<TcpStream>();
-        let socket = *socket.map_err(|_| ErrorKind::Unsupported)?;
+        let socket = socket_of(pipe)?;
         let secrets = session.dangerous_extract_secrets().map_err(io::Error::other)?;
         self.hand_over(socket, handover(number, false, secrets)?).await
     }
@@ -143,10 +142,22 @@ impl Streams {
         Some(relaying.nodes.get(&peer.node_id.parse::<NodeId>().ok()?)?.number)
     }
 
-    async fn hand_over(&self, socket: TcpStream, handover: Handover) -> io::Result<()> {
-        let (socket, run_dir) = (socket.into_std()?, self.run_dir.clone());
+    async fn hand_over(&self, socket: OwnedFd, handover: Handover) -> io::Result<()> {
+        let run_dir = self.run_dir.clone();
         let adopt = move || Client::connect(&run_dir)?.adopt(socket.as_fd(), handover);
         tokio::task::spawn_blocking(adopt).await?.map_err(io::Error::other)
+    }
+}
+
+/// Returns the socket of a direct connection, or of one that the edge has passed on. The buffer of
+/// that is empty, because a client sends nothing before it is accepted.
+fn socket_of(pipe: Pipe) -> io::Result<OwnedFd> {
+    match (pipe as Box<dyn Any + Send>).downcast::<TcpStream>() {
+        Ok(direct) => Ok(direct.into_std()?.into()),
+        Err(other) => {
+            let passed = other.downcast::<BufReader<UnixStream>>();
+            Ok(passed.map_err(|_| ErrorKind::Unsupported)?.into_inner().into_std()?.into())
+        }
     }
 }
 
