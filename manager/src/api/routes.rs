@@ -34,13 +34,15 @@ impl RouteService for Api {
         let (manager, request) = (self.manager()?, request.into_inner());
         let spec = request.spec.clone().unwrap_or_default();
         let choice = |state: &State, _: &mut dyn IdSource| {
-            Ok((creation(state, &request, &spec)?, certificates::terms(state)))
+            Ok((creation(state, &request, &spec)?, (certificates::terms(state), firewalls(state))))
         };
-        let terms = manager.core.decide_all(named(&request)?, choice).await?.flatten();
+        let (terms, firewalls) =
+            manager.core.decide_all(named(&request)?, choice).await?.unwrap_or_default();
         let state = manager.view();
         let (owner, route) = find(&state, &spec.name)?;
         let mut service = services::changed(&state, &owner.id.to_string())?;
         service.notices.extend(terms.filter(|_| route.tls == RouteTls::Acme));
+        service.notices.extend(firewalls);
         let route = View::of(&state, manager.core.clock.now()).to_wire(owner, route);
         Ok(Response::new(v1::CreateRouteResponse { route: Some(route), service: Some(service) }))
     }
@@ -156,6 +158,17 @@ fn update(
         ..Default::default()
     };
     services::requested_update(state, service, &request)
+}
+
+/// Returns the notice for a cluster's first route about firewalls that Weft does not open. The leader's
+/// check would not notice its own.
+pub(super) fn firewalls(before: &State) -> Option<String> {
+    let edges = before.nodes().filter(|node| node.is_edge()).map(|node| &node.description);
+    let closed = edges.filter(|node| !["", "firewalld"].contains(&node.input_firewall.as_str()));
+    let names =
+        short_list(&closed.map(|it| format!("{} ({})", it.hostname, it.input_firewall)).collect());
+    (!names.is_empty() && before.routes().next().is_none())
+        .then(|| format!("routes need TCP ports 80 and 443 open in the firewall of {names}"))
 }
 
 /// Says which nodes should serve the routes and do not.

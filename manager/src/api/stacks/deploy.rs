@@ -30,7 +30,7 @@ use crate::{
     api::{
         by_hand,
         networks::{self, Allocated},
-        plan, route_certificates, secrets, services,
+        plan, route_certificates, routes, secrets, services,
     },
     store::MAX_PROPOSAL_BYTES,
 };
@@ -60,6 +60,7 @@ impl Draft {
         let before = self.state.clone();
         self.services(&request.services, ids)?;
         let mut terms = route_certificates::terms(&before);
+        let mut firewalls = routes::firewalls(&before);
         // Only now, because services may share a volume.
         for change in self.changes.iter_mut().filter(|change| change.kind == "service") {
             if let Some(service) = change.id.parse().ok().and_then(|id| self.state.service(id)) {
@@ -71,6 +72,7 @@ impl Draft {
                 let ports = &service.spec.ports;
                 change.notices.extend(convert::port::passed_firewalls(&self.state, ports));
                 change.notices.extend(terms.take_if(|_| route_certificates::are_ordered(service)));
+                change.notices.extend(firewalls.take_if(|_| !service.spec.routes.is_empty()));
             }
         }
         self.remove(&request.prune, obsolete)?;

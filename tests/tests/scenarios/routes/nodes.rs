@@ -54,7 +54,9 @@ fn edge_shares_port_443_with_the_cluster_and_reaches_closed_nodes() {
 fn edge_waits_for_its_port_passes_the_firewall_and_returns_without_managers() {
     let lab = Lab::new("route-nodes", 2);
     let worker = lab.host(2);
-    worker.ufw();
+    worker.firewalld("nftables");
+    lab.host(1).ufw();
+    lab.host(1).firewall("ufw allow from 10.99.0.0/24").ok();
     lab.hosts().for_each(Host::start);
     lab.found(1, 1);
     let ca = prepare(&lab, NINETY_DAYS);
@@ -62,7 +64,8 @@ fn edge_waits_for_its_port_passes_the_firewall_and_returns_without_managers() {
     let (url, root) = (format!("https://{SHOP}"), ca.root());
     let rival = inside(worker.holder(), || TcpListener::bind("0.0.0.0:80")).unwrap();
     web(&lab, "web", "--constraint node.hostname==n2");
-    weft(&lab, &format!("route create {SHOP} web:80")).ok();
+    let created = weft(&lab, &format!("route create {SHOP} web:80"));
+    assert!(created.stderr.contains("open in the firewall of n1 (ufw)\n"), "{created}");
     eventually("the list names the node", TIMEOUT, || {
         let warnings = weft(&lab, "route ls").stderr;
         warnings.contains("routes are not served on n2").then_some(()).ok_or(warnings)
@@ -70,7 +73,7 @@ fn edge_waits_for_its_port_passes_the_firewall_and_returns_without_managers() {
     assert!(worker.cli("doctor").stdout.contains("port 80/tcp is in use"));
     drop(rival);
     answers(&lab, &root, NODES[1], &url, "web");
-    worker.run(&["sh", "-c", &format!("kill -9 {}", edge_pid(worker))]).ok();
+    worker.sh(&format!("kill -9 {}", edge_pid(worker))).ok();
     answers(&lab, &root, NODES[1], &url, "web");
 
     weft(&lab, "node update --label-add weft.edge=false n1").ok();
