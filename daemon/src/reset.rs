@@ -182,6 +182,7 @@ impl Installed {
             match kill(pid, signal.take()) {
                 Err(Errno::ESRCH) => return Ok(None),
                 Err(errno) => anyhow::bail!("cannot stop the daemon, process {pid}: {errno}"),
+                Ok(()) if is_zombie(pid) => return Ok(None),
                 Ok(()) if Instant::now() > until => {
                     anyhow::bail!("the daemon, process {pid}, did not exit within {END_WITHIN:?}")
                 }
@@ -217,6 +218,12 @@ impl Installed {
 fn is_same(one: &Path, other: &Path) -> bool {
     let resolved = |path: &Path| fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     resolved(one) == resolved(other)
+}
+
+/// Returns whether all threads of a process have ended. It accepts signals until it is reaped.
+fn is_zombie(pid: Pid) -> bool {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+    status.contains("\nState:\tZ") && status.contains("\nThreads:\t1\n")
 }
 
 /// Runs systemctl and returns its output, or `None` if it fails.

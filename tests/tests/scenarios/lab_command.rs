@@ -251,6 +251,13 @@ fn killed_and_failed_commands_leave_nothing() {
 }
 
 #[test]
+fn daemon_that_nobody_reaps_can_be_reset() {
+    let user = User::new("nodes: {n1: {role: none}}");
+    let weft = weft_binary();
+    user.weft(&format!("lab run -- {weft:?} lab exec n1 -- weft system reset --force")).ok();
+}
+
+#[test]
 fn labs_leave_each_other_and_the_users_files_alone() {
     let user = User::new("nodes: {n1: {role: none}}");
     let (name, other) = (&user.name, format!("{}-2", user.name));
