@@ -21,6 +21,7 @@ mod error;
 mod frame;
 mod index;
 mod links;
+mod names;
 mod path;
 mod pipe;
 mod progress;

@@ -14,10 +14,11 @@ use rustix::io::Errno;
 use crate::attributes::{Attributes, Handle};
 use crate::change::Special;
 use crate::error::{Error, Result, failed};
+use crate::names::Names;
 use crate::path;
 
 /// Memory for the names of all open directories. One with more names is read several times.
-const NAME_MEMORY: usize = 24 << 20;
+const NAME_MEMORY: usize = 10 << 20;
 const MIN_NAME_MEMORY: usize = 64 << 10;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -175,15 +176,15 @@ impl Walk {
         if self.levels.len() > path::MAX_DEPTH {
             return Err(Error::TooDeep);
         }
-        let left =
-            |parent: &Level| parent.limit.saturating_sub(parent.memory).max(parent.limit / 4);
+        let left = |parent: &Level| {
+            parent.limit.saturating_sub(parent.names.memory()).max(parent.limit / 4)
+        };
         let directory = Rc::new(directory);
         self.levels.push(Level {
             directory: directory.clone(),
             path: path.clone(),
-            names: Vec::new(),
+            names: Names::default(),
             more_from: Some(Box::default()),
-            memory: 0,
             limit: self.levels.last().map_or(NAME_MEMORY, left).max(MIN_NAME_MEMORY),
         });
         Ok(Entry { path, stat, directory })
@@ -193,11 +194,9 @@ impl Walk {
 struct Level {
     directory: Rc<OwnedFd>,
     path: Vec<u8>,
-    /// The next name is the last.
-    names: Vec<Box<[u8]>>,
+    names: Names,
     /// The first of the names that are still to be read.
     more_from: Option<Box<[u8]>>,
-    memory: usize,
     limit: usize,
 }
 
@@ -207,20 +206,17 @@ impl Level {
             && let Some(first) = self.more_from.take()
         {
             self.read_from(&first)?;
-            self.names.sort_unstable_by(|a, b| b.cmp(a));
-            // A name that is removed and created again may be listed twice.
-            self.names.dedup();
+            self.names.sort();
         }
         Ok(self.names.pop())
     }
 
     /// Reads as many of the names from `first` on as the limit allows.
     fn read_from(&mut self, first: &[u8]) -> rustix::io::Result<()> {
-        let cost = |name: &[u8]| name.len() + 40;
         fs::seek(&self.directory, SeekFrom::Start(0))?;
         let mut buffer = [MaybeUninit::uninit(); 32 << 10];
         let mut entries = RawDir::new(&self.directory, &mut buffer);
-        self.memory = 0;
+        self.names.clear();
         while let Some(entry) = entries.next() {
             let entry = match entry {
                 Err(Errno::NOENT) => break,
@@ -231,14 +227,9 @@ impl Level {
             if matches!(name, b"." | b"..") || name < first || is_later {
                 continue;
             }
-            self.names.push(name.into());
-            self.memory += cost(name);
-            if self.memory > self.limit {
-                let kept = self.names.len() / 4 * 3;
-                let end = self.names.select_nth_unstable(kept).1.clone();
-                self.names.retain(|name| *name < end);
-                self.more_from = Some(end);
-                self.memory = self.names.iter().map(|name| cost(name)).sum();
+            self.names.push(name);
+            if self.names.memory() > self.limit {
+                self.more_from = Some(self.names.drop_last_quarter());
             }
         }
         Ok(())
