@@ -42,6 +42,7 @@ impl State {
             || self.level != next.level
             || self.revoked_clients().ne(next.revoked_clients())
             || self.changes_hosts(next)
+            || services.iter().flat_map(Pair::any).any(|it| !it.spec.routes.is_empty())
             || nodes.iter().any(moved)
             || (nodes.iter().any(reached_otherwise) && (self.uses_relays() || next.uses_relays()))
             || services.iter().any(renamed)
