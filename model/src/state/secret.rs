@@ -31,9 +31,9 @@ impl State {
         self.secrets.get(&id)
     }
 
-    /// Returns whether there are secrets, not counting configs.
+    /// Returns whether there are secrets or keys of routes, not counting configs.
     pub fn has_secrets(&self) -> bool {
-        self.secrets(SecretKind::Secret).next().is_some()
+        self.secrets(SecretKind::Secret).next().is_some() || self.acme_key.is_some()
     }
 
     /// Returns the services that use a secret, with the number of their oldest content.

@@ -40,6 +40,7 @@ fn three_nodes_share_one_order_and_a_new_leader_continues() {
     weft(&lab, "stack rm shop").ok();
     deploy_until_ready(&lab, &routes, "");
     assert_eq!(ca.orders(), 1);
+    weft(&lab, &format!("cluster backup {}", ca.file("backup"))).prints(&["It is encrypted"]);
 
     block_validation(&lab, "drop");
     ca.point("api.example.test", &NODES);
