@@ -231,7 +231,13 @@ start() {
       cd "$home"
       # shellcheck disable=SC3045 # dash and busybox have these options
       ulimit -n 1048576 2>/dev/null || ulimit -n "$(ulimit -Hn)"
-      eval "set -- $arguments; shift; exec setsid env -i $variables \"\$program\" \"\$@\""
+      eval "set -- $arguments"
+      shift
+      set -- "$(command -v setsid)" "$program" "$@"
+      # All users could read the arguments of `env -i`, and the address of a proxy may have a password.
+      inherited=$(env | sed -n 's/^\([A-Za-z_][A-Za-z0-9_]*\)=.*/\1/p' | tr '\n' ' ')
+      eval "command unset $inherited || true; for pair in $variables; do command export \"\$pair\" || true; done"
+      exec "$@"
     ) </dev/null >>"$log" 2>&1 9<&- &
     pid=$!
   fi
