@@ -143,6 +143,7 @@ pub(super) async fn restore(
         false => holder(client, &what, name, &found).await?,
     };
     let (node, hostname) = identify(&target, &what).await?;
+    let is_only_copy = found.binding.is_none() && found.nodes.iter().all(|it| *it == hostname);
     let elsewhere = found.binding.filter(|binding| binding.node_id != node);
     let bind = |check_only| v1::BindVolumeRequest {
         name: name.clone(),
@@ -162,8 +163,12 @@ pub(super) async fn restore(
             _ => client.refused(&what, &status).into(),
         })?;
     }
+    // The node reports a new volume only after seconds, in which a task could start elsewhere on an
+    // empty one. The check fails where there are no bindings, as outside of a cluster.
+    let binds = elsewhere.is_some()
+        || (is_only_copy && retry!(client, bindings.bind(bind(true))).await.is_ok());
     let restored = send(&target, &what, name, (input, total), context).await?;
-    if elsewhere.is_some() {
+    if binds {
         let bound = retry!(client, bindings.bind(bind(false))).await.map_err(|status| {
             let why = format!("it is on {hostname}, but not bound there: {}", status.message());
             CliError::refused(&what, why).or_hint(format!("weft volume bind {name} {hostname}"))

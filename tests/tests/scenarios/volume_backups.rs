@@ -121,6 +121,20 @@ fn stop_is_orderly_and_followed_by_a_start_whatever_the_policy() {
 }
 
 #[test]
+fn service_that_is_created_right_after_a_restore_gets_the_data() {
+    let lab = Lab::cluster("backups-new", 1, 1);
+    let sh = |script: &str| shell(&lab, 1, script);
+    // The scheduler would choose n1, which has fewer tasks.
+    sh("weft service create -q --name other --constraint node.hostname==n2 $IMAGE sleep 1000
+        weft run --rm -v old:/data $IMAGE touch /data/orders
+        weft volume backup old | weft volume restore data --node n2")
+    .ok();
+    assert_eq!(sh("weft volume ls --cluster -q").ok(), "data");
+    sh("weft service create -q --name db --mount src=data,dst=/data $IMAGE sleep 1000").ok();
+    assert_eq!(sh("weft exec db ls /data").ok(), "orders");
+}
+
+#[test]
 fn health_check_that_a_pause_interrupts_does_not_count() {
     let lab = Lab::alone("backups-health", 1);
     let sh = |script: &str| shell(&lab, 1, script);
