@@ -202,7 +202,11 @@ fn spoil_each_key(shape: &Shape, lines: &[String], path: &str) -> usize {
         let result =
             schema::Checker { directory, home: None, has_variables: false, warnings, budget }
                 .check(&mut root, &keys::FILE);
-        assert_eq!(result.is_ok(), matches!(shape, Shape::Ignored(_)), "{path}");
+        assert_eq!(
+            result.is_ok(),
+            matches!(shape, Shape::Ignored(_) | Shape::Tolerated(_)),
+            "{path}"
+        );
         let said = result.err().or(warnings.pop()).expect(&path).to_string();
         assert!(said.starts_with(&format!("f:{}: {}", lines.len(), &path[1..])), "{path}: {said}");
         count += 1 + spoil_each_key(shape, &lines, &path);

@@ -76,7 +76,7 @@ pub const EXAMPLES: &[(&[&str], &str)] = &[
     (
         &["device add"],
         "weft device add --network shop --allow web:80 --qr phone\n\
-         weft device add --network shop --allow db:5432 --expires 8h -o shop.conf laptop",
+         weft device add --network shop --allow db:5432 -o shop.conf laptop",
     ),
     (
         &["fault add"],
