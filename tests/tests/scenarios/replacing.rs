@@ -44,6 +44,19 @@ fn bad_releases_leave_the_good_tasks_running() {
 }
 
 #[test]
+fn job_that_ends_during_a_health_check_has_finished() {
+    let lab = Lab::cluster("probe-at-end", 1, 0);
+    let script = "weft service create -d --name job --mode replicated-job --replicas 6 --restart-condition none \
+        --health-cmd 'mkdir /probed || { touch /end; sleep 1000; }' --health-interval 200ms --health-retries 1 \
+        $IMAGE sh -c 'until test -e /end; do sleep 0.1; done'";
+    shell(&lab, 1, script).ok();
+    eventually("all tasks are complete", TIMEOUT, || {
+        shell(&lab, 1, "weft service ps --format '{{.CurrentState}}' job | grep -c ^Complete")
+            .is("6")
+    });
+}
+
+#[test]
 fn tasks_that_a_shutdown_has_stopped_have_not_finished() {
     let lab = Lab::cluster("shutdown", 1, 0);
     let (host, sh) = (lab.host(1), |script: &str| shell(&lab, 1, script));

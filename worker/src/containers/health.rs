@@ -33,6 +33,10 @@ const RETRIES: u32 = 3;
 const OUTPUT_KEPT: u64 = 4096;
 /// Exit code of a probe that timed out or could not be run (Docker's).
 const NO_CODE: i32 = -1;
+/// Exit code after SIGKILL, with which the end of a container ends its probe.
+const KILLED: i32 = 137;
+/// Time in which the end of a container is reported, and ends its checks.
+const END_REPORTED: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Probe {
@@ -130,7 +134,13 @@ impl Checks {
     async fn probe(&self) -> Option<Probe> {
         let started = SystemTime::now();
         let limit = or_default(self.spec.timeout, TIMEOUT);
-        let (exit_code, output) = match timeout(limit, self.ask()).await {
+        let answer = timeout(limit, self.ask()).await;
+        let finished = SystemTime::now();
+        // A job that has finished must not fail for the probe that it took along.
+        if matches!(answer, Ok(Ok((KILLED, _)) | Err(_))) {
+            sleep(END_REPORTED).await;
+        }
+        let (exit_code, output) = match answer {
             Ok(Ok(told)) => told,
             Ok(Err(Error::Paused { .. })) => return None,
             Ok(Err(error)) => (NO_CODE, error.to_string()),
@@ -140,7 +150,7 @@ impl Checks {
         if exit_code != 0 && runtime.is_some_and(|it| it.was_paused_since(&self.id, started)) {
             return None;
         }
-        Some(Probe { started, finished: SystemTime::now(), exit_code, output })
+        Some(Probe { started, finished, exit_code, output })
     }
 
     /// Runs the command and returns its exit code and output. Dropping the future kills the
