@@ -1,4 +1,4 @@
-//! What a host reports about itself, with or without Weft.
+//! Facts that a host reports about itself, with or without Weft.
 
 use jiff::Timestamp;
 

@@ -1,4 +1,4 @@
-//! What managers need for the HTTPS of routes: [`pem`] reads certificates, [`authority`] connects to
+//! The managers' part of HTTPS for routes: [`pem`] reads certificates, [`authority`] connects to
 //! the ACME server, and [`visit`] requests a route as a client would.
 
 pub(crate) mod authority;

@@ -1,4 +1,4 @@
-//! What `weft cluster up` and `weft cluster upgrade` share: the work on several hosts at once.
+//! Work on several hosts at once, for `weft cluster up` and `weft cluster upgrade`.
 
 pub mod up;
 pub mod upgrade;

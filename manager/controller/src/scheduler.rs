@@ -83,7 +83,7 @@ fn turn(state: &State, task: &Task) -> Option<(usize, usize)> {
 }
 
 /// Returns an obstacle that passes by itself if the task is to follow a service off a drained node.
-/// Its predecessor then serves for as long as that service is there.
+/// The task's predecessor then serves for as long as that service is there.
 fn awaited_move(state: &State, load: &Load, service: &Service, task: &Task) -> Option<Obstacle> {
     let node = state.node(predecessor(load, task)?)?;
     let mut others = state.partners(service, Affinity::Beside);

@@ -31,7 +31,7 @@ use crate::{manager::Manager, resolve, shared::named};
 /// Time for the nodes to measure the volumes of a plan, which has no sizes otherwise.
 const MEASURE: Duration = Duration::from_secs(8);
 
-/// What a request to move a volume comes to.
+/// Outcome of a request to move a volume.
 enum Wish {
     Fulfilled,
     UnderWay(MoveId),

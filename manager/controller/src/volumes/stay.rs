@@ -4,7 +4,7 @@ use weft_model::{NodeId, Service, State, Task, object::VolumeStage};
 
 use super::uses;
 
-/// What a task may ignore on the node that has its bound volumes.
+/// Placement rules that a task may ignore on the node that has its bound volumes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Waiver {
     Nothing,
