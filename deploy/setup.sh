@@ -26,7 +26,7 @@ needs=(gcc:gcc make:make)
   qemu-img:qemu-utils depmod:kmod curl:curl mke2fs:e2fsprogs docker-compose:docker-compose buildah:buildah
 )
 # Ubuntu has Chromium only as a snap, which cannot run in the lab.
-if [ "$what" = lab ] && grep -qx ID=debian /etc/os-release; then needs+=(chromium:chromium); fi
+if [ "$what" = lab ] && grep -qx ID=debian /etc/os-release; then needs+=(chromium:chromium chromedriver:chromium-driver); fi
 [ "$what" != lint ] || needs+=(shellcheck:shellcheck git:git)
 [ "$what" != arm64 ] || { needs+=(qemu-system-aarch64:qemu-system-arm); what=cross; }
 [ "$what" != cross ] || needs+=(aarch64-linux-gnu-gcc:gcc-aarch64-linux-gnu)

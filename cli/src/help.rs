@@ -12,7 +12,7 @@ const DESCRIBED: [(&str, &str); 4] = [
     ("Common commands", "run ps exec logs pull images login"),
     ("Cluster commands", "cluster node service stack route secret config policy device fault"),
     ("Management commands", "container image network volume plugin context system daemon lab"),
-    ("Diagnostic commands", "doctor top trace events inspect info"),
+    ("Diagnostic commands", "doctor top ui trace events inspect info"),
 ];
 
 /// Groups whose commands are only named.

@@ -5,10 +5,7 @@ use std::sync::{Arc, Weak};
 use nix::sys::statfs::{CGROUP2_SUPER_MAGIC, statfs};
 use tonic::{Request, Response, Status, Streaming};
 use weft_manager::api;
-use weft_model::{
-    assignments::{Item, Key},
-    spec::Role,
-};
+use weft_model::assignments::{Item, Key};
 use weft_proto::{
     convert::{
         self,
@@ -285,7 +282,7 @@ async fn info(node: &Node) -> Result<InfoResponse, Status> {
     if let Some(manager) = node.manager() {
         let state = manager.view();
         info.node_count = count(state.nodes().count());
-        let managers = state.nodes().filter(|node| node.spec.role == Role::Manager).count();
+        let managers = state.manager_nodes().count();
         info.manager_count = count(managers);
         info.cluster = state.cluster().map(|cluster| convert::cluster::spec(&cluster.spec));
         info.raft = Some(api::cluster::raft_health(&manager.store().status()));

@@ -16,7 +16,7 @@ use tonic::Status;
 use weft_docker_types::text::time::go_duration;
 use weft_identity::{HostPort, LiveIdentity};
 use weft_manager::{api, manager::Manager};
-use weft_model::{State, Time, object::NodeState, spec::Role};
+use weft_model::{State, Time, object::NodeState};
 use weft_proto::v1::{
     GetNodeRequest, ProbeNodesRequest, ProbeNodesResponse, ProbeTarget,
     dispatcher_service_client::DispatcherServiceClient, node_service_client::NodeServiceClient,
@@ -257,7 +257,7 @@ async fn excluded_by_leader(node: &Node) -> Option<Excluded> {
     manager.store().status().leadership.leader?;
     let client = NodeServiceClient::new(weft_identity::unix_channel(&node.settings().socket()));
     let state = manager.view();
-    let managers = state.nodes().filter(|node| node.spec.role == Role::Manager);
+    let managers = state.manager_nodes();
     let asked = join_all(managers.map(|node| {
         let (mut client, request) = (client.clone(), GetNodeRequest { node: node.id.to_string() });
         async move {

@@ -48,7 +48,6 @@ mod serve;
 #[doc(hidden)]
 pub mod settings;
 mod socket;
-mod web;
 
 use std::{ffi::CString, sync::Arc};
 
@@ -130,7 +129,8 @@ pub async fn run(args: DaemonArgs) -> Result<(), Failure> {
     let metrics =
         metrics.map(|server| server.spawn(&waiting, metrics::Scraper::new(Arc::downgrade(&node))));
     let web = web.map(|server| {
-        let site = web::Web::new(Client::local(&node.settings().socket()), server.address);
+        let client = Client::local(&node.settings().socket());
+        let site = weft_web::Web::new(client, server.address, weft_web::Audience::Anyone);
         server.spawn(&waiting, site)
     });
     tracing::info!(version = env!("CARGO_PKG_VERSION"), "the daemon is ready");

@@ -8,12 +8,10 @@ use std::sync::Weak;
 
 use http::{StatusCode, request::Parts};
 use tokio::sync::Mutex;
+use weft_web::http::{Page, Site, content, plain};
 use weft_worker::diagnostics::metrics::{self, Family, Series};
 
-use crate::{
-    node::Node,
-    pages::{Page, Site, content, plain},
-};
+use crate::node::Node;
 
 const PATH: &str = "/metrics";
 /// Content type (OpenMetrics 1.0.0, "Text format").

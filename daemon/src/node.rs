@@ -206,6 +206,7 @@ impl Node {
             used_prefixes: facts.used_prefixes,
             wide_routes: facts.wide_routes,
             volumes: self.worker.volumes().summary(),
+            local_networks: self.worker.network_names(),
             plugins: self.plugins(),
             certificate_expires: identity.map(expires),
             no_ipv6: !facts::has_ipv6(),

@@ -57,7 +57,7 @@ impl Default for AcceptLimits {
         Self {
             handshakes: 512,
             handshake: Duration::from_secs(5),
-            shares: Shares { per_source: 64, anonymous: 256, proven: 4096 },
+            shares: Shares { per_source: 64, anonymous: 256, proven: 32_768 },
             prologue: Duration::from_secs(10),
             anonymous: Duration::from_secs(60),
         }

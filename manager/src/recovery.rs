@@ -121,7 +121,7 @@ mod tests {
             ]
         });
         apply(&|state| single_manager_commands(state, node_id(2), node(2).description.address));
-        let managers = state.nodes().filter(|node| node.spec.role == Role::Manager);
+        let managers = state.manager_nodes();
         assert_eq!(managers.map(|node| node.id).collect::<Vec<_>>(), [node_id(2)]);
     }
 }

@@ -77,8 +77,9 @@ pub(crate) fn secret(state: &State, kind: SecretKind, text: &str) -> Result<Arc<
 
 /// Finds a node by host name, ID or unique ID prefix; "self" means `asked`.
 pub(crate) fn node(state: &State, text: &str, asked: Option<NodeId>) -> Result<Arc<Node>, Status> {
-    if let Some(own) = asked.filter(|_| text == "self").and_then(|own| state.node(own)) {
-        return Ok(Arc::clone(own));
+    let id = if text == "self" { asked } else { text.parse().ok() };
+    if let Some(found) = id.and_then(|id| state.node(id)) {
+        return Ok(Arc::clone(found));
     }
     let all = state.nodes().map(|it| Candidate::new(it.id, &it.description.hostname, it));
     find("node", text, all.collect())
@@ -94,6 +95,9 @@ pub(crate) fn removed_node(state: &State, text: &str) -> Result<Arc<RemovedNode>
 /// Docker's clients see. Of several with one name, it is the one that serves, or else the newest
 /// one that has had a container.
 pub(crate) fn task(state: &State, text: &str) -> Result<Arc<Task>, Status> {
+    if let Some(found) = text.parse().ok().and_then(|id| state.task(id)) {
+        return Ok(Arc::clone(found));
+    }
     let rank = |task: &&Arc<Task>| {
         let started = task.status.state >= TaskState::Starting && task.node.is_some();
         (seen::serves(state, task), started, task.is_live(), task.meta.created)

@@ -123,7 +123,7 @@ pub struct ClusterItem {
     #[serde(default = "wireguard_port")]
     pub wireguard_port: u16,
     /// VTEPs of all nodes. VXLAN packets from other addresses are dropped.
-    pub members: BTreeSet<IpAddr>,
+    pub members: Arc<BTreeSet<IpAddr>>,
     /// Addresses of all nodes, if one of them has a public address.
     #[serde(default, skip_serializing_if = "is_default")]
     pub addresses: BTreeMap<NodeId, AddressItem>,
@@ -434,8 +434,7 @@ impl State {
         let external = self
             .externals()
             .flat_map(|external| std::iter::once(&external.name).chain(&external.aliases));
-        let managers = || self.nodes().filter(|node| node.spec.role == Role::Manager);
-        let closed = self.nodes().filter(|node| node.description.no_vxlan);
+        let closed = self.nodes_without_vxlan();
         let key = label_key(cluster.id);
         let external = external.map(|label| labels::keyed_hash(&key, label));
         let item = ClusterItem {
@@ -443,11 +442,11 @@ impl State {
             id: cluster.id,
             data_path_port: cluster.spec.data_path_port,
             wireguard_port: cluster.spec.wireguard_port,
-            members: self.nodes().map(|node| node.description.data_path).collect(),
+            members: Arc::new(self.nodes().map(|node| node.description.data_path).collect()),
             addresses: self.address_items(),
             no_vxlan: closed.map(|node| node.description.data_path).collect(),
-            managers: managers().map(|node| node.description.address).collect(),
-            manager_ids: managers().map(|node| node.id).collect(),
+            managers: self.manager_nodes().map(|node| node.description.address).collect(),
+            manager_ids: self.manager_nodes().map(|node| node.id).collect(),
             labels: labels.with(external),
             roots: cluster.roots(),
         };

@@ -33,6 +33,7 @@ pub fn description(number: u8) -> NodeDescription {
         nano_cpus: 1,
         memory: 1,
         used_prefixes: Default::default(),
+        local_networks: Default::default(),
         wide_routes: Default::default(),
         volumes: Default::default(),
         certificate_expires: None,

@@ -88,7 +88,7 @@ pub struct State {
     revision: u64,
     now: Time,
     cluster: Option<Arc<Cluster>>,
-    nodes: Map<NodeId, Node>,
+    nodes: Indexed<Node>,
     networks: Indexed<Network>,
     services: Indexed<Service>,
     tasks: Indexed<Task>,

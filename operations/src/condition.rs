@@ -103,12 +103,16 @@ pub fn update_progress(service: &v1::Service, tasks: &[&v1::Task], now: Timestam
     format!("{state}, {}{}", updated(service, tasks), failure.unwrap_or_default())
 }
 
-fn updated(service: &v1::Service, tasks: &[&v1::Task]) -> String {
+/// Returns the number of slots in which a task of the current spec runs.
+pub fn updated_slots(service: &v1::Service, tasks: &[&v1::Task]) -> usize {
     let new = tasks.iter().filter(|task| task.spec_version == service.spec_version && runs(task));
-    let slots: BTreeSet<_> = new.map(|task| slot(task)).collect();
+    BTreeSet::from_iter(new.map(|task| slot(task))).len()
+}
+
+fn updated(service: &v1::Service, tasks: &[&v1::Task]) -> String {
     // All tasks of a rebalance have the current spec.
     let verb = if service.rebalancing { "running" } else { "done" };
-    format!("{} of {} {verb}", slots.len(), service.desired_tasks)
+    format!("{} of {} {verb}", updated_slots(service, tasks), service.desired_tasks)
 }
 
 /// Returns `None` if all is well. `tasks` are all those of the service.
@@ -253,7 +257,8 @@ fn failure_in<'a>(slot: &[&'a v1::Task], is_job: bool, now: Timestamp) -> Option
     (!has_recovered).then_some(Failure { task: last, times })
 }
 
-fn since(task: &v1::Task) -> Timestamp {
+/// Returns the time at which a task has reached its state.
+pub fn since(task: &v1::Task) -> Timestamp {
     time(task.status.as_ref().and_then(|status| status.since.as_ref()))
 }
 

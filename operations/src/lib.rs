@@ -11,7 +11,10 @@ pub mod condition;
 pub mod containers;
 pub mod images;
 pub mod networks;
+pub mod objects;
 pub mod overview;
+pub mod routes;
+pub mod usage;
 pub mod volumes;
 
 use weft_client::Error;

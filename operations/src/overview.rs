@@ -3,17 +3,17 @@
 
 mod traffic;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{collections::BTreeSet, time::Duration};
 
 use jiff::Timestamp;
 use serde::Serialize;
 use tonic::Status;
 use weft_proto::{convert::fault, v1};
 
-use crate::condition::{self, Severity};
+use crate::{
+    condition::{self, Severity},
+    objects::{Objects, is_running},
+};
 use traffic::{Meter, Traffic};
 use weft_client::Client;
 use weft_docker_types::{json as docker, text::time};
@@ -30,7 +30,7 @@ pub struct Overview {
     pub faults: Vec<String>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Clone, Debug, Serialize)]
 pub struct Problem {
     pub text: String,
     pub hint: String,
@@ -79,36 +79,24 @@ pub struct Sampler(Meter);
 
 impl Sampler {
     pub async fn sample(&mut self, client: &Client) -> Result<Overview, Status> {
-        let services =
-            client.services().list(v1::ListServicesRequest::default()).await?.into_inner().services;
-        let nodes = client.nodes().list(v1::ListNodesRequest::default()).await?.into_inner().nodes;
-        let networks =
-            client.networks().list(v1::ListNetworksRequest::default()).await?.into_inner().networks;
-        let tasks = client.tasks().list(v1::ListTasksRequest::default()).await?.into_inner().tasks;
-        let ready = nodes.iter().filter(|node| node.state() == v1::NodeState::Ready);
-        let ready = ready.map(|node| node.id.clone()).collect();
-        self.0.read(client, ready).await;
+        let all = Objects::read(client).await?;
+        let ready = all.nodes.iter().filter(|node| node.state() == v1::NodeState::Ready);
+        self.0.read(client, ready.map(|node| node.id.clone()).collect()).await;
+        Ok(self.sum_up(&all))
+    }
 
-        // IDs are unique across kinds of objects.
-        let mut by_object: BTreeMap<&str, Vec<&v1::Task>> = BTreeMap::new();
-        for task in &tasks {
-            let networks = task.attachments.iter().map(|it| &it.network_id);
-            for id in networks.chain([&task.node_id, &task.service_id]) {
-                by_object.entry(id).or_default().push(task);
-            }
+    /// Returns the summaries in the order of the objects.
+    pub fn sum_up(&self, all: &Objects) -> Overview {
+        Overview {
+            nodes: all.nodes.iter().map(|it| self.node(it, all.running(&it.id))).collect(),
+            services: all
+                .services
+                .iter()
+                .map(|it| self.service(it, &all.tasks_of(&it.id)))
+                .collect(),
+            networks: all.networks.iter().map(|it| network(it, all.running(&it.id))).collect(),
+            faults: all.faults.iter().filter_map(fault_line).collect(),
         }
-        let tasks_of = |id: &str| by_object.get(id).map_or(&[][..], Vec::as_slice);
-        let running = |id: &str| tasks_of(id).iter().filter(|task| is_running(task)).count();
-        let mut overview = Overview {
-            nodes: nodes.iter().map(|it| self.node(it, running(&it.id))).collect(),
-            services: services.iter().map(|it| self.service(it, tasks_of(&it.id))).collect(),
-            networks: networks.iter().map(|it| network(it, running(&it.id))).collect(),
-            faults: faults(client).await?,
-        };
-        overview.nodes.sort_by(|a, b| a.name.cmp(&b.name));
-        overview.services.sort_by(|a, b| a.name.cmp(&b.name));
-        overview.networks.sort_by(|a, b| a.name.cmp(&b.name));
-        Ok(overview)
     }
 
     fn node(&self, node: &v1::Node, tasks: usize) -> Node {
@@ -153,23 +141,9 @@ impl Sampler {
     }
 }
 
-async fn faults(client: &Client) -> Result<Vec<String>, Status> {
-    let faults = match client.faults().list(v1::ListFaultsRequest::default()).await {
-        // Earlier releases have no faults.
-        Err(status) if status.code() == tonic::Code::Unimplemented => Vec::new(),
-        answer => answer?.into_inner().faults,
-    };
-    let line = |it: &v1::Fault| {
-        let left = time::go_duration(
-            it.time_left.map_or(0, |left| i128::from(left.seconds) * 1_000_000_000),
-        );
-        format!("fault {} ends in {left}", fault::summary(it))
-    };
-    Ok(faults.iter().filter(|it| it.time_left.is_some()).map(line).collect())
-}
-
-fn is_running(task: &v1::Task) -> bool {
-    task.status.as_ref().is_some_and(|status| status.state() == v1::TaskState::Running)
+fn fault_line(fault: &v1::Fault) -> Option<String> {
+    let left = time::go_duration(i128::from(fault.time_left?.seconds) * 1_000_000_000);
+    Some(format!("fault {} ends in {left}", fault::summary(fault)))
 }
 
 fn network(network: &v1::Network, tasks: usize) -> Network {

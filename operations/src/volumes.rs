@@ -1,5 +1,7 @@
 //! Volumes of the connected node.
 
+pub mod cluster;
+
 use tonic::{Code, Status};
 use weft_client::{Client, request_id, retry};
 use weft_proto::v1;

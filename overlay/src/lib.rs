@@ -13,6 +13,7 @@
 
 #![deny(unsafe_code)]
 
+pub mod big_tcp;
 pub mod compile;
 pub mod dataplane;
 pub mod fake;

@@ -39,6 +39,16 @@ pub enum Scope {
     Changed(BTreeSet<String>),
 }
 
+/// How much of a sandbox is read from the kernel.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Depth {
+    /// Only VIPs have changed, and what the sandbox has is known. Each change of a task concerns all
+    /// sandboxes of its networks in this way.
+    Nothing,
+    Objects,
+    Parameters,
+}
+
 /// Reconciles one kernel. It remembers only what was settled, and a new one finds that out by
 /// looking.
 #[derive(Debug)]
@@ -109,7 +119,8 @@ impl<K: Kernel> KernelReconciler<K> {
                 self.remember(desired, &namespaces, seen.facts, &report, completeness);
                 break;
             }
-            let opens = ops.iter().any(opens_namespace);
+            let opens = ops.iter().any(opens_namespace)
+                || seen.facts.big_tcp.is_undecided() && ops.iter().any(adds_vxlan);
             report.failed = self.apply(&ops);
             report.affected = affected(&report.failed, &wanted);
             // A later attempt at direct connections might end those of a node that is back.
@@ -121,7 +132,7 @@ impl<K: Kernel> KernelReconciler<K> {
                 .extend(report.failed.iter().filter(unseen).map(|failure| failure.op.clone()));
             report.executed.extend(ops);
             self.remember(desired, &namespaces, seen.facts, &report, completeness);
-            // The contents of a new namespace are planned once it can be observed.
+            // What depends on a new namespace or device is planned once that can be observed.
             if opens && !opened {
                 opened = true;
                 continue;
@@ -222,22 +233,20 @@ impl<K: Kernel> KernelReconciler<K> {
         if let Some(error) = &seen.switch_error {
             without_switches(&mut wanted, desired, &error.to_string());
         }
-        for (key, parameters) in self.sandboxes_to_see(desired, &wanted, &seen, scope) {
-            if let Err(error) = self.look_inside(desired, &key, parameters, &mut wanted, &mut seen)
-            {
+        for (key, depth) in self.sandboxes_to_see(desired, &wanted, &seen, scope) {
+            if let Err(error) = self.look_inside(desired, &key, depth, &mut wanted, &mut seen) {
                 report.unreachable.insert(Some(key), error);
             }
         }
         Some((wanted, seen))
     }
 
-    /// Adds the desired and the observed objects of one sandbox, with or without its kernel
-    /// parameters. Both leave out the VIPs that are known to be right.
+    /// Adds the desired and the observed objects of one sandbox. Both leave out the VIPs that are known to be right.
     fn look_inside(
         &mut self,
         desired: &Dataplane,
         key: &str,
-        parameters: bool,
+        depth: Depth,
         wanted: &mut Wanted,
         seen: &mut Observation,
     ) -> Result<(), KernelError> {
@@ -247,6 +256,15 @@ impl<K: Kernel> KernelReconciler<K> {
         if let Some(vips) = known.as_ref().map(|known| &known.wanted).or(all) {
             inside(wanted, desired, key, vips, facts);
         }
+        if let (Depth::Nothing, Some(known), Some(settled)) = (depth, &known, self.settled.get(key))
+            && let Some(objects) = wanted.state.namespaces.get(&netns)
+        {
+            let mut objects = settled.present(objects);
+            vip::compile(&mut objects, key, &known.present);
+            seen.state.namespaces.insert(netns, objects);
+            return Ok(());
+        }
+        let parameters = depth == Depth::Parameters;
         let mut look = sandbox_look(wanted, key, sandbox.map(|it| it.netns.clone()), parameters);
         look.known_sets = if known.is_some() { &vip::SETS } else { &[] };
         let look = Look { host: None, sandboxes: [(key.to_owned(), look)].into() };
@@ -267,36 +285,41 @@ impl<K: Kernel> KernelReconciler<K> {
         Ok(())
     }
 
-    /// Selects the sandboxes to observe, each with whether that includes its kernel parameters.
+    /// Selects the sandboxes to plan.
     fn sandboxes_to_see(
         &self,
         desired: &Dataplane,
         wanted: &Wanted,
         seen: &Observation,
         scope: &Scope,
-    ) -> BTreeMap<String, bool> {
+    ) -> BTreeMap<String, Depth> {
         let missing_outer_ends = missing_outer_ends(wanted, seen);
         let mut looks = BTreeMap::new();
-        let same = |key: &String| {
-            self.settled.get(key) == sandbox_inputs(desired, key, seen.facts).as_ref()
-        };
-        let concerned = |key: &String| match scope {
-            Scope::Full => true,
-            Scope::Changed(named) => {
-                !same(key)
-                    || [named, &self.touched, &missing_outer_ends].iter().any(|it| it.contains(key))
+        let depth = |key: &String| {
+            let (Scope::Changed(named), Some(settled)) = (scope, self.settled.get(key)) else {
+                return Some(Depth::Parameters);
+            };
+            let inputs = sandbox_inputs(desired, key, seen.facts)?;
+            let is_same = *settled == inputs;
+            if !is_same && !settled.differs_only_in_vips(inputs) {
+                Some(Depth::Parameters)
+            } else if [named, &self.touched, &missing_outer_ends].iter().any(|it| it.contains(key))
+            {
+                Some(Depth::Objects)
+            } else {
+                (!is_same).then_some(Depth::Nothing)
             }
         };
         for key in desired.sandboxes.keys() {
-            let parameters = *scope == Scope::Full || !same(key);
             // A point-to-point link is observed at both ends or not at all.
-            if concerned(key) || linked_to(key, desired).any(concerned) {
-                looks.insert(key.clone(), parameters);
-            }
+            let own = depth(key);
+            let is_linked =
+                linked_to(key, desired).any(|other| own.or_else(|| depth(other)).is_some());
+            looks.extend(own.max(is_linked.then_some(Depth::Objects)).map(|it| (key.clone(), it)));
         }
         for key in self.kernel.held() {
             if !desired.sandboxes.contains_key(&key) {
-                looks.insert(key, false);
+                looks.insert(key, Depth::Objects);
             }
         }
         looks
@@ -333,6 +356,11 @@ impl<K: Kernel> KernelReconciler<K> {
 
 fn opens_namespace(op: &Op) -> bool {
     op.verb == Verb::Add && op.object == Object::Namespace
+}
+
+fn adds_vxlan(op: &Op) -> bool {
+    op.verb == Verb::Add
+        && matches!(&op.object, Object::Link(_, link) if matches!(link.kind, state::LinkKind::Vxlan { .. }))
 }
 
 fn sandbox_look(

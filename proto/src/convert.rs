@@ -30,4 +30,5 @@ pub mod status;
 pub mod task;
 pub mod unused_log;
 mod update;
+pub mod usage;
 pub mod value;

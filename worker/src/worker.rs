@@ -11,7 +11,7 @@ use std::{
 
 use tokio::{sync::watch, task::JoinSet};
 use weft_dns::Server;
-use weft_model::spec::PublishMode;
+use weft_model::{object::NodeDescription, spec::PublishMode};
 use weft_worker_runtime::{Runtime, volumes::Volumes};
 
 pub use self::membership::Membership;
@@ -19,6 +19,7 @@ pub use self::start::{Config, StartError};
 use crate::agent::keys::KeyStore;
 use crate::attach::AttachmentManager;
 use crate::cluster::{Assigned, SessionStatus};
+use crate::history::History;
 use crate::images::Images;
 use crate::local::LocalEngine;
 use crate::network::reconciler::ReconcileStatus;
@@ -48,6 +49,7 @@ pub struct Worker {
     links: Option<Links>,
     firewalls: Option<Arc<Firewalls>>,
     shared_port: Option<Arc<SharedPort>>,
+    history: History,
     lost: Vec<PathBuf>,
     running: tokio::sync::Mutex<JoinSet<()>>,
     session: tokio::sync::Mutex<JoinSet<()>>,
@@ -67,6 +69,10 @@ impl Worker {
     /// Returns the faults of this node; `None` in simulations.
     pub fn faults(&self) -> Option<&Arc<Faults>> {
         self.context.reconciler.faults.as_ref()
+    }
+
+    pub fn history(&self) -> History {
+        self.history.clone()
     }
 
     pub fn images(&self) -> Arc<Images> {
@@ -152,6 +158,16 @@ impl Worker {
     /// Returns the engine for the node's own containers and networks.
     pub fn local(&self) -> Option<Arc<LocalEngine>> {
         self.local.clone()
+    }
+
+    /// Returns the names of the node's own networks, as its description has them.
+    pub fn network_names(&self) -> BTreeSet<String> {
+        let state = self.local.as_ref().map(|local| local.state());
+        let networks = state.iter().flat_map(|state| state.networks());
+        networks
+            .take(NodeDescription::NETWORKS_MAX)
+            .map(|it| it.spec.name.to_ascii_lowercase())
+            .collect()
     }
 
     pub fn health(&self) -> Arc<HealthRegistry> {

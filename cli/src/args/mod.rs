@@ -143,6 +143,8 @@ pub enum Command {
     PortForward(port_forward::PortForwardArgs),
     /// Display a live view of the cluster, or a container's processes
     Top(runtime::TopArgs),
+    /// Open a read-only web page of the cluster
+    Ui(UiArgs),
     /// Show events as they happen
     Events(runtime::EventsArgs),
     /// Manage saved connections to daemons
@@ -198,6 +200,16 @@ pub struct FormatArgs {
     /// Format output as json or with a Go template
     #[arg(short, long, value_name = "FORMAT")]
     pub format: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct UiArgs {
+    /// Port on 127.0.0.1 [default: 9325, or a free one if that is in use]
+    #[arg(short, long)]
+    pub port: Option<u16>,
+    /// Only print the address, and start no browser
+    #[arg(long)]
+    pub no_open: bool,
 }
 
 #[derive(Debug, Args)]

@@ -58,6 +58,19 @@ pub struct StatsArgs {
 }
 
 #[derive(Debug, Args)]
+pub struct ServiceStatsArgs {
+    /// Print one table and exit
+    #[arg(long)]
+    pub no_stream: bool,
+    /// Format output as json, "table TEMPLATE" or with a Go template
+    #[arg(long, value_name = "FORMAT")]
+    pub format: Option<String>,
+    /// Services to show [default: all]
+    #[arg(value_name = "SERVICE")]
+    pub services: Vec<String>,
+}
+
+#[derive(Debug, Args)]
 pub struct UpdateArgs {
     #[arg(required = true, value_name = "CONTAINER")]
     pub containers: Vec<String>,

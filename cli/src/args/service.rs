@@ -12,6 +12,7 @@ use super::{
     container::LogFlags,
     rollout::{RolloutFlags, WaitArgs},
     run::HealthFlags,
+    runtime::ServiceStatsArgs,
     secret::{SecretChanges, SecretFlags},
 };
 use crate::options::log::LogDriverFlags;
@@ -39,6 +40,8 @@ pub enum ServiceCommand {
     Rebalance(ServiceRebalanceArgs),
     /// Fetch the logs of a service or task
     Logs(ServiceLogsArgs),
+    /// Display the resource use of services, now and in the last hour
+    Stats(ServiceStatsArgs),
     /// Remove one or more services
     #[command(visible_alias = "remove")]
     Rm(ServiceNames),

@@ -52,12 +52,14 @@ pub mod service;
 mod service_actions;
 mod service_plan;
 pub mod service_spec;
+mod service_stats;
 pub mod shell;
 pub mod stack;
 mod stand_in;
 pub mod stats;
 pub mod terminal;
 pub mod trace;
+mod ui;
 pub mod volume;
 mod volume_backup;
 mod volume_list;
@@ -184,6 +186,7 @@ pub async fn run(client: &Client, command: Command, context: &mut Context<'_>) -
         Command::System(SystemCommand::Df(args)) => image::usage::df(client, &args, context).await,
         Command::System(SystemCommand::Prune(args)) => prune::system(client, &args, context).await,
         Command::System(SystemCommand::Info(args)) => info::info(client, &args, context).await,
+        Command::Ui(args) => ui::run(client, &args, context).await,
         Command::Trace(args) => trace::trace(client, &args, context).await,
         Command::PortForward(args) => port_forward::run(client, &args, context).await,
         Command::Top(args) if args.container.is_none() => overview::top(client, context).await,

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
-use jiff::Timestamp;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 use weft_client::{Client, call, request_id};
@@ -12,6 +11,7 @@ use weft_docker_types::{
     row::{Columns, Row},
     text::{escape::what, time},
 };
+use weft_operations::routes::certificate_text;
 use weft_proto::v1;
 
 use super::{
@@ -142,28 +142,11 @@ async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Resu
         Some(Row::new([
             ("Name", spec.name),
             ("Target", format!("{}:{}", route.service, spec.port)),
-            ("Certificate", route.certificate.map_or("none".into(), |it| summary(&it, now))),
+            ("Certificate", certificate_text(route.certificate.as_ref(), now)),
         ]))
     });
     list::print(COLUMNS, &Vec::from_iter(rows), style(args), context.out)?;
     print_notices(&answer.notices, context)
-}
-
-fn summary(certificate: &v1::RouteCertificate, now: Timestamp) -> String {
-    let v1::RouteCertificate { secret, expires, next_order, problem, .. } = certificate;
-    let validity = expires.as_ref().and_then(time::timestamp).map(|end| {
-        format!("{} {}", if end > now { "until" } else { "expired" }, end.strftime("%Y-%m-%d"))
-    });
-    let next = next_order.as_ref().and_then(time::timestamp).map(|at| {
-        format!("; next order in {}", time::human(at.as_second() - now.as_second()).to_lowercase())
-    });
-    match (validity, problem.as_str(), next.unwrap_or_default()) {
-        (Some(validity), ..) if !secret.is_empty() => format!("{validity} (secret {secret})"),
-        (Some(validity), "", _) => validity,
-        (Some(validity), _, next) => format!("{validity}; not renewed: {problem}{next}"),
-        (None, "", _) => "ordering".to_owned(),
-        (None, _, next) => format!("waiting: {problem}{next}"),
-    }
 }
 
 fn to_json(route: v1::Route) -> Value {

@@ -19,7 +19,7 @@ use super::{
     image::{credentials, pin},
     logs, network,
     notices::{each_with_notices, print_notices, warn},
-    service_actions, service_plan, service_spec, style,
+    service_actions, service_plan, service_spec, service_stats, style,
 };
 use crate::{
     args::{
@@ -50,6 +50,7 @@ pub async fn run(client: &Client, command: ServiceCommand, context: &mut Context
             Box::pin(service_actions::rebalance(client, &args, context)).await
         }
         ServiceCommand::Logs(args) => logs::service(client, &args, context).await,
+        ServiceCommand::Stats(args) => service_stats::run(client, &args, context).await,
         ServiceCommand::Rm(args) => {
             let remove = async |name: &str| remove(client, name).await;
             each_with_notices(&args.services, remove, context).await

@@ -20,7 +20,7 @@ use crate::{
 };
 
 const INTERVAL: Duration = Duration::from_secs(1);
-const CLEAR_SCREEN: &[u8] = b"\x1b[H\x1b[J";
+pub(super) const CLEAR_SCREEN: &[u8] = b"\x1b[H\x1b[J";
 const COLUMNS: Columns = Columns {
     shown: &[
         ("ID", "CONTAINER ID"),

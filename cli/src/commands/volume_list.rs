@@ -1,27 +1,12 @@
 //! `weft volume ls`: the volumes of one node, or on a manager those of all.
 
-use std::time::Duration;
-
-use futures::{StreamExt as _, stream};
-use tokio::time::timeout;
 use weft_client::{Client, call};
 use weft_docker_types::{filter::Filters, json::volume as docker, values::boolean};
+use weft_operations::volumes::cluster::{self as volumes, Listed};
 use weft_proto::v1;
 
 use super::{Context, binding, node, notices::print_notices, style};
 use crate::{args::volume::VolumeLsArgs, error::Result, output::list};
-
-/// Time for a node's answer. A plugin may take three seconds of it.
-const PATIENCE: Duration = Duration::from_secs(8);
-const PARALLEL: usize = 50;
-
-#[derive(Default)]
-struct Listed {
-    volume: v1::Volume,
-    node: String,
-    is_sized: bool,
-    binding: Option<v1::VolumeBinding>,
-}
 
 pub(super) async fn ls(client: &Client, args: &VolumeLsArgs, context: &mut Context<'_>) -> Result {
     let VolumeLsArgs { list: args, cluster, all_nodes } = args;
@@ -71,7 +56,7 @@ pub(super) async fn ls(client: &Client, args: &VolumeLsArgs, context: &mut Conte
     list::print(columns, &volumes.iter().map(row).collect::<Vec<_>>(), style(args), context.out)
 }
 
-/// Returns the volumes of all nodes, and warnings. Of a node that is away, the bound ones are known.
+/// Returns the volumes of all nodes, and warnings.
 async fn of_cluster(
     client: &Client,
     mut bindings: Vec<v1::VolumeBinding>,
@@ -82,55 +67,5 @@ async fn of_cluster(
         nodes = vec![node::get_node(client, only).await?];
         bindings.retain(|binding| binding.node_id == nodes[0].id);
     }
-    let asked =
-        nodes.into_iter().map(|node| async move { (ask(client, &node, sizes).await, node) });
-    let mut answers = stream::iter(asked).buffer_unordered(PARALLEL);
-    let (mut all, mut warnings, mut away) = (Vec::new(), Vec::new(), Vec::new());
-    while let Some((answer, node)) = answers.next().await {
-        let Some((answer, is_sized)) = answer else {
-            away.push(node.hostname);
-            continue;
-        };
-        warnings.extend(answer.warnings.iter().map(|text| format!("{}: {text}", node.hostname)));
-        for volume in answer.volumes {
-            let bound =
-                bindings.iter().position(|it| it.name == volume.name && it.node_id == node.id);
-            let binding = bound.map(|position| bindings.swap_remove(position));
-            all.push(Listed { volume, node: node.hostname.clone(), is_sized, binding });
-        }
-    }
-    all.extend(bindings.into_iter().map(|binding| Listed {
-        volume: v1::Volume { name: binding.name.clone(), bound: true, ..v1::Volume::default() },
-        node: binding.node_hostname.clone(),
-        is_sized: false,
-        binding: Some(binding),
-    }));
-    if !away.is_empty() {
-        away.sort();
-        warnings.push(format!(
-            "no answer from {}; only bound volumes are shown there",
-            away.join(", ")
-        ));
-    }
-    Ok((all, warnings))
-}
-
-/// Returns a node's volumes, and whether they have sizes. Millions of files take too long for that.
-async fn ask(
-    client: &Client,
-    node: &v1::Node,
-    sizes: bool,
-) -> Option<(v1::ListVolumesResponse, bool)> {
-    if matches!(node.state(), v1::NodeState::Down | v1::NodeState::Silent) {
-        return None;
-    }
-    let list = |sizes| async move {
-        let mut stub = client.on_node(&node.id).volumes();
-        let answer = timeout(PATIENCE, stub.list(v1::ListVolumesRequest { sizes })).await;
-        answer.map(|answer| answer.ok().map(|answer| (answer.into_inner(), sizes)))
-    };
-    match list(sizes).await {
-        Err(_) if sizes => list(false).await.ok()?,
-        answer => answer.ok()?,
-    }
+    Ok(volumes::of_nodes(client, nodes, bindings, sizes).await)
 }

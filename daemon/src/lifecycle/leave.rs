@@ -5,7 +5,6 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tonic::{Code, Status};
 use weft_identity::HostPort;
 use weft_manager::manager::Manager;
-use weft_model::spec::Role;
 use weft_proto::{
     convert::status::{hinted, locked_with_hint},
     v1::{
@@ -33,7 +32,7 @@ pub async fn leave(node: &Arc<Node>, force: bool) -> Result<(), Status> {
     let is_copy = node.worker().session_status().borrow().copy;
     if let Some(manager) = node.manager() {
         let managers = manager.view();
-        let count = managers.nodes().filter(|node| node.spec.role == Role::Manager).count();
+        let count = managers.manager_nodes().count();
         if !force {
             let (what, hint) = if count > 1 {
                 (

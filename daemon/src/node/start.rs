@@ -128,8 +128,8 @@ impl Node {
 }
 
 /// Reports changed routes and resolvers to the leader, which must not choose overlapping subnets.
-/// Volumes, plugins, and ports that cannot be published are reported at once: a service may wait
-/// for them.
+/// Volumes, networks, plugins, and ports that cannot be published are reported at once: a command
+/// may depend on them.
 async fn refresh_facts(node: std::sync::Weak<Node>, joined: Arc<Joined>) {
     loop {
         let Some(node) = node.upgrade() else { return };
@@ -141,10 +141,16 @@ async fn refresh_facts(node: std::sync::Weak<Node>, joined: Arc<Joined>) {
         node.refresh_description(&joined).await;
         let volumes = node.worker.volumes().clone();
         let reported = joined.description.borrow().volumes.clone();
+        let (worker, networks) =
+            (Arc::downgrade(&node.worker), joined.description.borrow().local_networks.clone());
+        let has_other_networks =
+            || worker.upgrade().is_some_and(|it| it.network_names() != networks);
         drop(node);
         let changed = async {
             status
-                .wait_for(|it| it.unavailable_ports != ports || it.edge_error != edge)
+                .wait_for(|it| {
+                    it.unavailable_ports != ports || it.edge_error != edge || has_other_networks()
+                })
                 .await
                 .is_ok()
         };

@@ -6,7 +6,7 @@ use tonic::{Code, Status};
 use weft_model::{
     AttachmentId, Command, Named, Network, NodeId, Rejected, State,
     command::NewExternalAttachment,
-    spec::{Field, Invalid, Role, check_name},
+    spec::{Field, Invalid, check_name},
 };
 use weft_proto::{
     convert::status::{hinted, invalid, refused},
@@ -88,7 +88,7 @@ fn refuse_outside_of_range(
     let in_subnet = |address: &&IpAddr| network.subnets.iter().any(|s| s.cidr.contains(*address));
     let in_range = |address: &IpAddr| network.subnets.iter().any(|s| s.range.contains(address));
     let outside = given.iter().filter(in_subnet).find(|address| !in_range(address));
-    let mut managers = state.nodes().filter(|node| node.spec.role == Role::Manager);
+    let mut managers = state.manager_nodes();
     let old = managers.find(|node| node.description.machine.is_empty());
     let (Some(address), Some(old)) = (outside, old) else { return Ok(()) };
     Err(refused(&Rejected::Address {

@@ -118,7 +118,7 @@ pub async fn check_newcomer(
 
 /// Returns the managers, for a node that joins.
 pub fn manager_peers(state: &State) -> Vec<ManagerPeer> {
-    let managers = state.nodes().filter(|node| node.spec.role == Role::Manager);
+    let managers = state.manager_nodes();
     let peers = managers.map(|node| ManagerPeer {
         number: node.number,
         node_id: node.id.to_string(),

@@ -21,10 +21,13 @@ impl TaskService for Api {
         let given = |text: &str| !text.is_empty();
         let service = given(service).then(|| resolve::service(&state, service)).transpose()?;
         let node = given(node).then(|| resolve::node(&state, node, asked)).transpose()?;
-        let wanted = state.tasks().filter(|task| {
-            service.as_ref().is_none_or(|service| task.service == service.id)
-                && node.as_ref().is_none_or(|node| task.node == Some(node.id))
-        });
+        let tasks: Box<dyn Iterator<Item = _>> = match (&service, &node) {
+            (Some(service), _) => Box::new(state.tasks_of(service.id)),
+            (None, Some(node)) => Box::new(state.tasks_on(node.id)),
+            (None, None) => Box::new(state.tasks()),
+        };
+        let wanted =
+            tasks.filter(|task| node.as_ref().is_none_or(|node| task.node == Some(node.id)));
         let page = (*page_size, page_token.as_str());
         let (tasks, next_page_token) =
             pages::page(wanted, |task| task.id.to_string(), page, |task| to_wire(&state, task))?;

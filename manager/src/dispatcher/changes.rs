@@ -3,15 +3,18 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
 };
 
+use tokio::time::Instant;
 use weft_model::{
     Change, NetworkId, NodeId, State,
     assignments::{Group, Item, Key, ServiceGroups, ServiceItems, ServiceLabels},
     schema::Level,
     state::differences,
 };
+use weft_proto::convert::session::SharedItem;
 
 /// Level from which nodes understand [`Change::patch`].
 const PATCHES: Level = 1;
@@ -20,7 +23,7 @@ const PATCHES: Level = 1;
 const SERVICES_PER_ITEM: usize = 20;
 
 /// The items of a group. Unchanged items keep their allocation, so pointers can be compared.
-type Items = Arc<BTreeMap<Key, Arc<(Key, Item)>>>;
+type Items = Arc<BTreeMap<Key, Arc<SharedItem>>>;
 
 /// The shared items of one node.
 #[derive(Debug, Default)]
@@ -35,6 +38,8 @@ pub(super) struct Changes(Mutex<Seen>);
 #[derive(Debug, Default)]
 struct Seen {
     state: Arc<State>,
+    /// Time until which sessions that need no newer state get this one.
+    kept_until: Option<Instant>,
     /// Revision of the last change that affected all nodes.
     all_nodes: u64,
     /// Revision of the last change since then that affected a node.
@@ -51,19 +56,26 @@ struct Cached {
 }
 
 impl Changes {
-    /// Returns `state` or a newer one, and the groups of `node` in it. There are no groups if the
-    /// node's assignments are the same as at revision `since`.
-    pub(super) fn latest(
-        &self,
-        node: NodeId,
-        since: Option<u64>,
-        state: Arc<State>,
-    ) -> (Arc<State>, Option<Groups>) {
-        // Every update is complete before anything can panic.
-        let mut seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if state.revision() > seen.state.revision() {
-            seen.advance(state);
+    /// Takes up `newest` and keeps it for `keep`, unless the present state is still kept and has the
+    /// revision `needed`. Otherwise each of a thousand sessions would derive the groups anew.
+    pub(super) fn follow(&self, newest: Arc<State>, needed: u64, keep: Duration) {
+        let (mut seen, now) = (self.lock(), Instant::now());
+        let is_kept = seen.state.revision() >= needed && seen.kept_until.is_some_and(|it| now < it);
+        if newest.revision() > seen.state.revision() && !is_kept {
+            seen.advance(newest);
+            seen.kept_until = Some(now + keep);
         }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Seen> {
+        // Every update is complete before anything can panic.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the state, and the groups of `node` in it. There are no groups if the node's
+    /// assignments are the same as at revision `since`.
+    pub(super) fn latest(&self, node: NodeId, since: Option<u64>) -> (Arc<State>, Option<Groups>) {
+        let mut seen = self.lock();
         let state = Arc::clone(&seen.state);
         let changed = seen.by_node.get(&node).copied().unwrap_or(seen.all_nodes);
         let groups = since.is_none_or(|since| changed > since).then(|| seen.groups_of(node));
@@ -111,9 +123,17 @@ impl Seen {
                 Group::Cluster => Vec::from_iter(self.state.cluster_item(&self.labels)),
                 Group::Members(_) | Group::Services(_) => self.state.group_items(group),
             };
-            let items = items.into_iter().map(|new| {
-                let same = cached.items.get(&new.0).filter(|old| ***old == new).cloned();
-                (new.0, same.unwrap_or_else(|| Arc::new(new)))
+            let items = items.into_iter().map(|(key, mut item)| {
+                let old = cached.items.get(&key);
+                // With one allocation, the sessions need not compare the members.
+                if let (Some(Item::Cluster(old)), Item::Cluster(new)) =
+                    (old.map(|it| &it.item), &mut item)
+                    && old.members == new.members
+                {
+                    new.members = Arc::clone(&old.members);
+                }
+                let same = old.filter(|old| old.item == item).cloned();
+                (key, same.unwrap_or_else(|| Arc::new(SharedItem::new(key, item))))
             });
             *cached = Cached { items: Arc::new(items.collect()), is_current: true };
         }
@@ -128,21 +148,27 @@ impl Groups {
         self.others.values().map(|items| items.len()).chain(services).sum()
     }
 
-    /// Returns the changes that turn these items into those of `next`, for a node of `level`.
-    pub(super) fn changes_to(&self, next: &Self, level: Level) -> Vec<Change> {
+    /// Returns the changes and items that turn these items into those of `next`, for a node of `level`.
+    pub(super) fn changes_to(
+        &self,
+        next: &Self,
+        level: Level,
+    ) -> (Vec<Change>, Vec<Arc<SharedItem>>) {
         let items =
             differences(self.others.iter(), next.others.iter()).into_iter().flat_map(|group| {
                 let [old, new] =
                     [group.old, group.new].map(|it| it.into_iter().flat_map(|items| items.iter()));
                 differences(old, new)
             });
+        let mut shared = Vec::new();
         let changes = items.filter_map(|pair| match pair.new {
             Some(new) => {
                 let old = pair.old.filter(|_| level >= PATCHES);
-                let patch = old.and_then(|old| Change::patch(&old.1, &new.1));
-                patch.or_else(|| Some(Change::Set(new.0, new.1.clone())))
+                let patch = old.and_then(|old| Change::patch(&old.item, &new.item));
+                shared.extend(patch.is_none().then(|| Arc::clone(new)));
+                patch
             }
-            None => pair.old.map(|old| Change::Drop(old.0)),
+            None => pair.old.map(|old| Change::Drop(old.key)),
         });
         let networks = BTreeSet::from_iter(self.services.keys().chain(next.services.keys()));
         let services = networks.into_iter().flat_map(|network| {
@@ -150,6 +176,6 @@ impl Groups {
                 [self, next].map(|it| it.services.get(network).cloned().unwrap_or_default());
             old.changes_to(&new)
         });
-        changes.chain(services).collect()
+        (changes.chain(services).collect(), shared)
     }
 }

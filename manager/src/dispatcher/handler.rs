@@ -86,6 +86,7 @@ impl<L: StateStore> SessionHandler<L> {
             specs: Specs::default(),
             rejected: Vec::new(),
             compared: 0,
+            needed: 0,
             taken: None,
             tunnel: None,
             store: None,
@@ -122,6 +123,8 @@ struct Session<'a, L> {
     rejected: Vec<TaskReport>,
     /// Revision up to which the state was compared with them.
     compared: u64,
+    /// Revision that the next update must include.
+    needed: u64,
     /// Number of reports that are in the log but not acknowledged yet.
     taken: Option<u64>,
     /// Last report of the worker's keys for encrypted links.
@@ -146,6 +149,7 @@ impl<L: StateStore> Session<'_, L> {
             return Err(end);
         }
         let mut changes = self.handler.state_store.watch();
+        self.needed = self.handler.state_store.view().revision();
         let welcome = self.welcome()?;
         outbound.send(ToWorker::Welcome(welcome)).await.map_err(|_| SessionEnd::Closed)?;
         let mut pace = Pace::default();
@@ -161,6 +165,7 @@ impl<L: StateStore> Session<'_, L> {
                 changed = changes.changed(), if dirty.is_none() => {
                     changed.map_err(|_| SessionEnd::Stopped)?;
                     self.handler.member(self.node)?;
+                    self.needed = self.handler.state_store.view().revision();
                     self.write_tunnel().await?;
                     let now = *self.dirty_since.insert(Instant::now());
                     pace.changed(now, self.handler.sessions.count(), self.handler.timings.debounce);
@@ -179,6 +184,9 @@ impl<L: StateStore> Session<'_, L> {
                             permit.send(ToWorker::Assignments(update));
                             let items = self.sent.as_ref().map_or(0, |(_, groups)| groups.item_count());
                             pace.sent(Instant::now(), items);
+                        }
+                        if self.compared < self.handler.state_store.view().revision() {
+                            changes.mark_changed();
                         }
                         let rejected = std::mem::take(&mut self.rejected);
                         self.write_reports(rejected).await?;
@@ -251,8 +259,8 @@ impl<L: StateStore> Session<'_, L> {
 
     /// Writes the reports that are new; a worker repeats reports after a broken session.
     async fn write_reports(&self, reports: Vec<TaskReport>) -> Result<(), SessionEnd> {
-        let state = self.handler.state_store.view();
-        for command in report_commands(&state, self.node, reports) {
+        let commands = report_commands(&self.handler.state_store.view(), self.node, reports);
+        for command in commands {
             self.handler.write(vec![command]).await?;
         }
         Ok(())
@@ -297,9 +305,10 @@ impl<L: StateStore> Session<'_, L> {
 
     /// Returns the changes to send to the worker, if any.
     fn update(&mut self) -> Result<Option<AssignmentsUpdate>, SessionEnd> {
-        let state = self.handler.state_store.view();
+        let SessionHandler { sessions, state_store, .. } = self.handler;
+        sessions.changes().follow(state_store.view(), self.needed, sessions.round());
         let since = self.sent.as_ref().map(|_| self.compared);
-        let (state, groups) = self.handler.sessions.changes().latest(self.node, since, state);
+        let (state, groups) = sessions.changes().latest(self.node, since);
         let node = state.node(self.node).ok_or(SessionEnd::NotMember { node: self.node })?;
         self.compared = state.revision();
         let Some(groups) = groups else {
@@ -312,7 +321,9 @@ impl<L: StateStore> Session<'_, L> {
         let nothing = Default::default();
         let (sent, sent_groups) = self.sent.as_ref().unwrap_or(&nothing);
         let mut changes = sent.changes_to(&next);
-        changes.extend(sent_groups.changes_to(&groups, level_of(&node.description.engine_version)));
+        let (more, shared) =
+            sent_groups.changes_to(&groups, level_of(&node.description.engine_version));
+        changes.extend(more);
         // An item that has moved to another group is dropped and then set.
         changes.sort_by_key(|change| matches!(change, Change::Set(..)));
         let update = AssignmentsUpdate {
@@ -320,8 +331,9 @@ impl<L: StateStore> Session<'_, L> {
             applies_to: sent.revision,
             results_in: next.revision,
             changes,
+            shared,
         };
-        if !update.complete && update.changes.is_empty() {
+        if !update.complete && update.changes.is_empty() && update.shared.is_empty() {
             self.registered.level(next.revision);
             return Ok(None);
         }
@@ -335,11 +347,9 @@ impl<L: StateStore> Session<'_, L> {
 /// power failure or with a new DHCP server, machines may have swapped addresses. The moved nodes
 /// report their new address when they reconnect.
 fn displacements(state: &State, id: NodeId, new: &NodeDescription) -> Vec<Command> {
-    let displaced = state.nodes().filter(|node| {
-        let old = &node.description;
+    let displaced = state.nodes_at(new).into_iter().filter(|node| {
         let away = matches!(node.state, NodeState::Silent | NodeState::Down);
-        let same = old.data_path == new.data_path || old.address == new.address;
-        node.id != id && node.spec.role == Role::Worker && away && same
+        node.id != id && node.spec.role == Role::Worker && away
     });
     displaced.map(move_aside).collect()
 }
@@ -348,14 +358,13 @@ fn displacements(state: &State, id: NodeId, new: &NodeDescription) -> Vec<Comman
 /// may still run containers. A worker on the same machine is its former self, and is replaced once
 /// the new one has joined; if it has left and comes back with another port, it is moved, too.
 pub(crate) fn other_machines_at(state: &State, new: &NodeDescription) -> Vec<Command> {
-    let others = state.nodes().filter(|node| {
+    let others = state.nodes_at(new).into_iter().filter(|node| {
         let old = &node.description;
-        let same = old.data_path == new.data_path || old.address == new.address;
         // Nodes of 0.1.0 do not identify their machine.
         let is_other = !new.machine.is_empty() && old.machine != new.machine;
         let down = node.state == NodeState::Down && node.spec.role == Role::Worker;
         let has_moved = node.left && old.address != new.address;
-        same && (has_moved || (down && is_other))
+        has_moved || (down && is_other)
     });
     others.map(move_aside).collect()
 }
@@ -454,8 +463,7 @@ fn is_new(state: &State, report: &TaskReport) -> bool {
 /// Returns the number, ID and address of all managers.
 pub(crate) fn managers(state: &State) -> Vec<(u64, NodeId, String)> {
     state
-        .nodes()
-        .filter(|node| node.spec.role == Role::Manager)
+        .manager_nodes()
         .map(|node| (node.number, node.id, node.description.address.to_string()))
         .collect()
 }

@@ -13,6 +13,9 @@ use super::stopped::{STOPPED, has_members, mark};
 /// The message is stored, so it names no time; that follows from the node's `since`.
 const NO_HEARTBEAT: &str = "no heartbeat";
 
+/// Time that a new leader may need to take up the session of one node.
+const PER_SESSION: Duration = Duration::from_millis(10);
+
 #[derive(Clone, Debug)]
 pub struct Liveness {
     silent: Duration,
@@ -20,6 +23,11 @@ pub struct Liveness {
     /// Time since which this leader has known each node. Timeouts start then, so that a new leader
     /// gives all nodes the full time.
     known: BTreeMap<NodeId, Instant>,
+    /// Start of this leader's term, and the number of nodes that it has heard.
+    began: Option<Instant>,
+    arrived: usize,
+    /// Time until which nodes were still arriving. Their queue is no failure of those that wait.
+    busy_until: Option<Instant>,
     /// Numbers of the managers that do not answer Raft messages.
     pub unreachable: BTreeSet<u64>,
     /// Nodes whose last heartbeat was the report that their daemon is stopped.
@@ -39,8 +47,8 @@ impl Liveness {
     /// Starts with a new leader: a node is silent after `silent`, and down after `down` unless it
     /// has a time of its own.
     pub fn new(silent: Duration, down: Duration) -> Self {
-        let (unreachable, stopped) = Default::default();
-        Self { silent, down, known: BTreeMap::new(), unreachable, stopped }
+        let (known, began, arrived, busy_until, unreachable, stopped) = Default::default();
+        Self { silent, down, known, began, arrived, busy_until, unreachable, stopped }
     }
 
     pub fn step(
@@ -50,10 +58,19 @@ impl Liveness {
         now: Instant,
     ) -> Verdict {
         self.known.retain(|node, _| state.node(*node).is_some());
+        let (began, silent) = (*self.began.get_or_insert(now), self.silent);
+        // This manager may have led before.
+        let is_of_term = |heard: &&Instant| **heard + silent > began;
+        let arrived = heard.values().filter(is_of_term).count();
+        let limit = began + PER_SESSION * self.known.len() as u32;
+        if arrived > std::mem::replace(&mut self.arrived, arrived) && now < limit {
+            self.busy_until = Some(now);
+        }
         let mut verdict = Verdict::default();
         for node in state.nodes() {
             let known = *self.known.entry(node.id).or_insert(now);
-            let heard = heard.get(&node.id).copied();
+            let known = self.busy_until.map_or(known, |busy| busy.max(known));
+            let heard = heard.get(&node.id).filter(is_of_term).copied();
             let (wanted, until) = self.judge(node, known, heard, now);
             let id = node.id;
             match wanted {
@@ -104,5 +121,47 @@ impl Liveness {
             NodeState::Down => false,
         };
         (silent.then(|| (NodeState::Silent, NO_HEARTBEAT.to_owned())), until)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use weft_manager_controller::fixtures::{cluster, new_node};
+    use weft_model::{Proposal, Time, spec::Role};
+
+    use super::*;
+
+    /// Returns the second at which a new leader of 2,000 workers first doubts a node, if one more
+    /// arrives in each of the first `arrivals` seconds.
+    fn first_doubt(arrivals: usize) -> Option<usize> {
+        let cluster = Box::new(cluster(Default::default(), Time(1)));
+        let secret = [1; 16];
+        let mut commands =
+            vec![Command::CreateCluster { cluster, node: new_node(1, Role::Manager) }];
+        commands.extend((0..2_000_u16).map(|number| {
+            let (mut node, [high, low]) = (new_node(2, Role::Worker), number.to_be_bytes());
+            node.id = format!("{number:064x}").parse().unwrap();
+            node.description.data_path = [198, 18, high, low].into();
+            node.description.address.set_ip(node.description.data_path);
+            Command::AddNode { node, secret }
+        }));
+        let mut state = State::default();
+        state.apply(1, &Proposal { commands, ..Proposal::default() });
+        let mut liveness = Liveness::new(Duration::from_secs(3), Duration::from_secs(8));
+        let earlier_term = Instant::now();
+        let mut heard = BTreeMap::from_iter(state.nodes().map(|node| (node.id, earlier_term)));
+        (0..60).find(|second| {
+            let now = earlier_term + Duration::from_secs(100 + *second as u64);
+            heard.values_mut().take(arrivals.min(*second)).for_each(|at| *at = now);
+            let commands = liveness.step(&state, &heard, now).commands;
+            commands
+                .iter()
+                .any(|it| matches!(it, Command::SetNodeState { state: NodeState::Silent, .. }))
+        })
+    }
+
+    #[test]
+    fn new_leader_waits_while_nodes_arrive_but_not_forever() {
+        assert_eq!([0, 10, 60].map(first_doubt), [6, 16, 26].map(Some));
     }
 }

@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex, MutexGuard},
+    time::Duration,
 };
 
 use tokio::{
@@ -82,6 +83,11 @@ impl Sessions {
 
     pub(super) fn count(&self) -> u32 {
         self.table().by_node.len().try_into().unwrap_or(u32::MAX)
+    }
+
+    /// Returns the least time between two rounds of work that visits every node.
+    pub(crate) fn round(&self) -> Duration {
+        Duration::from_micros(50) * self.count()
     }
 
     /// Registers a session of `node`, and ends its previous one.

@@ -36,8 +36,9 @@ pub(super) fn end_signal(
         let cluster = core.cluster.to_string();
         let mut changes = core.restrictions.subscribe();
         loop {
-            let state = core.store.view();
-            if let Err(denied) = admit(rule, &credential, Some(&cluster), Some(&state)) {
+            // A state that lived across the wait would stay in memory, one for each stream.
+            if let Err(denied) = admit(rule, &credential, Some(&cluster), Some(&core.store.view()))
+            {
                 return denied.into();
             }
             tokio::select! {

@@ -223,6 +223,7 @@ pub const RULES: &[Rule] = &[
     call("/weft.v1.RuntimeService/Update", Callers::API, Named),
     call("/weft.v1.RuntimeService/Top", Callers::API, Named),
     call("/weft.v1.RuntimeService/Stats", Callers::READ, Named),
+    call("/weft.v1.RuntimeService/History", Callers::READ, Named),
     call("/weft.v1.RuntimeService/StatPath", Callers::API, Named),
     stream("/weft.v1.RuntimeService/CopyFrom", Callers::API, Named),
     stream("/weft.v1.RuntimeService/CopyTo", Callers::API, Named),

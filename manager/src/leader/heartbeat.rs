@@ -32,7 +32,7 @@ pub(super) async fn run(core: Arc<Core>) {
             () = core.sessions.node_returned() => {}
             () = async { sleep_until(wake.unwrap_or_else(Instant::now)).await }, if wake.is_some() => {}
         }
-        tokio::time::sleep(core.timings.debounce).await;
+        tokio::time::sleep(core.timings.debounce.max(core.sessions.round())).await;
     }
 }
 

@@ -29,6 +29,6 @@ pub(super) async fn run(core: Arc<Core>) {
             () = core.sessions.progress(), if keys::awaits_nodes(&state) => {}
             () = tokio::time::sleep(wait) => {}
         }
-        tokio::time::sleep(core.timings.debounce).await;
+        tokio::time::sleep(core.timings.debounce.max(core.sessions.round())).await;
     }
 }

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use tracing::{debug, info};
-use weft_model::{Backoff, State, spec::Role};
+use weft_model::{Backoff, State};
 
 use crate::{
     shared::Core,
@@ -58,11 +58,8 @@ fn plan(state: &State, status: &Status) -> Vec<Change> {
     if state.cluster().is_none() {
         return Vec::new();
     }
-    let managers: BTreeMap<u64, _> = state
-        .nodes()
-        .filter(|node| node.spec.role == Role::Manager)
-        .map(|node| (node.number, node))
-        .collect();
+    let managers: BTreeMap<u64, _> =
+        state.manager_nodes().map(|node| (node.number, node)).collect();
     if status.joint {
         return vec![Change::Settle];
     }

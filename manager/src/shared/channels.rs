@@ -14,8 +14,8 @@ use weft_model::{NodeId, State, spec::Role};
 
 use super::{callbacks::Callbacks, raft_line::RaftLine};
 
-/// Maximum number of addresses with connections; above it all connections are dropped and dialled
-/// again when needed.
+/// Number of addresses from which idle connections are dropped. Those of Raft are counted apart, so
+/// that a call to every node does not interrupt it.
 const ADDRESSES_MAX: usize = 256;
 /// Maximum number of streams per connection. The server accepts 128; a call beyond that would wait
 /// until a stream ends, which may never happen with a watch.
@@ -170,8 +170,11 @@ impl Channels {
     fn open(&self) -> MutexGuard<'_, Open> {
         let serial = self.0.identity.subject().serial;
         let mut open = self.0.open.lock().expect("lock is not poisoned");
-        if open.serial != serial || open.by_address.len() + open.raft.len() >= ADDRESSES_MAX {
+        if open.serial != serial || open.raft.len() >= ADDRESSES_MAX {
             *open = Open { serial, ..Open::default() };
+        }
+        if open.by_address.len() >= ADDRESSES_MAX {
+            open.by_address.retain(|_, all| all.iter().any(|connection| connection.streams() > 0));
         }
         open
     }

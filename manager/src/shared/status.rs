@@ -1,7 +1,7 @@
 //! gRPC statuses for errors of the store.
 
 use tonic::{Code, Status};
-use weft_model::{fault::FaultId, spec::Role};
+use weft_model::fault::FaultId;
 use weft_proto::convert::status::{RETRY, hinted, no_quorum, no_quorum_with_hint, outcome_unknown};
 
 use super::Core;
@@ -89,7 +89,7 @@ pub(crate) fn no_leader(core: &Core) -> Status {
 /// Returns a fault in force between this manager and another one.
 fn cutting_fault(core: &Core) -> Option<FaultId> {
     let state = core.store.view();
-    let managers = || state.nodes().filter(|node| node.spec.role == Role::Manager);
+    let managers = || state.manager_nodes();
     let mut faults = state.faults().filter(|fault| {
         let affects = |other| {
             fault.spec.affects_nodes(core.node, other) || fault.spec.affects_nodes(other, core.node)

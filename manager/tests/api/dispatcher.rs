@@ -231,7 +231,7 @@ async fn complete_assignments_are_followed_by_differences() {
         let update = worker.update().await;
         assert!(!update.complete);
         assert_eq!(update.applies_to, known.revision);
-        known.take(update.changes, update.results_in);
+        update.apply_to(&mut known);
         let Some(Item::Node(own)) = known.items.get(&Key::Node) else { panic!("no node item") };
         assert_eq!(own.role, role);
         assert_eq!(known, fixture.store.view().assignments(WORKER));

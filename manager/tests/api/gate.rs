@@ -76,7 +76,7 @@ fn allowed(path: &str) -> &'static str {
         | ("weft.v1.AttachmentService" | "weft.v1.LocalFaultService", _)
         | ("weft.v1.AgentService", "Doctor") => "L",
         ("weft.v1.AgentService", "Links" | "Probe") => "LM",
-        ("weft.v1.RuntimeService", "Stats") | ("weft.v1.EventService", _) => "LMCV",
+        ("weft.v1.RuntimeService", "Stats" | "History") | ("weft.v1.EventService", _) => "LMCV",
         ("weft.v1.RuntimeService" | "weft.v1.TraceService", _) => "LMC",
         ("weft.v1.ClusterService", "Info" | "Inspect" | "ListClientCertificates")
         | ("weft.v1.NodeService", "List" | "Get" | "Links")

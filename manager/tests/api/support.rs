@@ -548,7 +548,7 @@ impl Session {
                 } else {
                     assert_eq!(update.applies_to, self.assignments.revision, "a gap");
                 }
-                self.assignments.take(update.changes, update.results_in);
+                update.apply_to(&mut self.assignments);
                 let applied = session_request::Applied { revision: update.results_in };
                 let applied = session_request::Request::Applied(applied);
                 let _ = self.to_manager.send(session_message(applied)).await;

@@ -37,11 +37,11 @@ impl<T: Copy + Ord> Patch<T> {
         Self { added, removed }
     }
 
-    fn is_empty(&self) -> bool {
-        self.added.is_empty() && self.removed.is_empty()
-    }
-
-    fn apply(self, set: &mut BTreeSet<T>) {
+    fn apply(self, set: &mut Arc<BTreeSet<T>>) {
+        if self.added.is_empty() && self.removed.is_empty() {
+            return;
+        }
+        let set = Arc::make_mut(set);
         for value in &self.removed {
             set.remove(value);
         }
@@ -100,9 +100,7 @@ impl Assignments {
                 Change::Cluster { members, labels } => {
                     if let Some(cluster) = self.items.cluster_mut() {
                         members.apply(&mut cluster.members);
-                        if !labels.is_empty() {
-                            labels.apply(Arc::make_mut(&mut cluster.labels));
-                        }
+                        labels.apply(&mut cluster.labels);
                     }
                 }
             }
@@ -137,7 +135,7 @@ mod tests {
             id: ClusterId::from_bytes([1; 32]),
             data_path_port,
             wireguard_port: 51820,
-            members: numbers.iter().map(|number| [192, 0, 2, *number].into()).collect(),
+            members: Arc::new(numbers.iter().map(|number| [192, 0, 2, *number].into()).collect()),
             addresses: BTreeMap::new(),
             managers: BTreeSet::new(),
             manager_ids: BTreeSet::new(),

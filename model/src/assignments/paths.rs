@@ -88,7 +88,7 @@ impl Assignments {
         }
         let paths: BTreeMap<NodeId, IpAddr> =
             cluster.addresses.iter().map(|(id, item)| (*id, item.path())).collect();
-        cluster.members = paths.values().copied().collect();
+        cluster.members = std::sync::Arc::new(paths.values().copied().collect());
         let set = |address: &mut IpAddr, node: &NodeId| {
             *address = paths.get(node).copied().unwrap_or(*address);
         };

@@ -72,7 +72,7 @@ impl Node {
 impl State {
     /// Returns whether some node needs relays, and all nodes support them.
     pub fn uses_relays(&self) -> bool {
-        self.nodes().any(|node| node.description.no_vxlan) && self.supports(RELAYS)
+        self.nodes_without_vxlan().next().is_some() && self.supports(RELAYS)
     }
 
     /// Returns the relays: first the nodes that were chosen by hand, then the oldest managers.

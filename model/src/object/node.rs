@@ -89,6 +89,9 @@ pub struct NodeDescription {
     pub wide_routes: BTreeSet<IpNet>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub volumes: NodeVolumes,
+    /// Names of the node's own networks in lower case, at most [`Self::NETWORKS_MAX`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub local_networks: BTreeSet<String>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub plugins: BTreeSet<NodePlugin>,
     /// Expiry of the node's certificate; `None` while the node joins.
@@ -132,6 +135,8 @@ pub struct NodeDescription {
 }
 
 impl NodeDescription {
+    pub const NETWORKS_MAX: usize = 256;
+
     /// Returns the addresses by which all nodes know this one.
     pub fn announced(&self) -> NodeAddresses {
         NodeAddresses { address: self.address, data_path: self.data_path }

@@ -4,12 +4,12 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use super::{
-    State,
+    Referent, State,
     difference::{Pair, differences},
 };
 use crate::{
     id::{NetworkId, NodeId},
-    object::{Node, NodeState, Service},
+    object::{Node, Service},
     stack,
 };
 
@@ -98,7 +98,7 @@ impl State {
         }
         // A task on a silent node is visible depending on the other tasks of its service, which
         // may be on other networks during an update.
-        let silent = next.nodes().filter(|node| node.state == NodeState::Silent);
+        let silent = next.nodes.of(Referent::SilentNodes);
         for task in silent.flat_map(|node| next.tasks_on(node.id)) {
             if with_changed_tasks.contains(&task.service) {
                 touched.networks.extend(task.networks.iter().map(|usage| usage.network));
@@ -114,9 +114,9 @@ impl State {
         if ingress.any(|it| publishes || !nodes.is_empty() || touched.networks.contains(&it.id)) {
             touched.all_nodes = true;
         }
-        for network in &touched.networks {
-            let members = [self, next].into_iter().flat_map(|state| state.attachments_to(*network));
-            touched.nodes.extend(members.filter_map(|attachment| attachment.node));
+        // Former members are among the changed attachments.
+        for network in touched.networks.iter().filter(|_| !touched.all_nodes) {
+            touched.nodes.extend(next.attachments_to(*network).filter_map(|member| member.node));
         }
         touched
     }

@@ -28,7 +28,7 @@ impl<'a, T> Pair<'a, T> {
 
 impl State {
     pub fn changed_nodes<'a>(&'a self, next: &'a Self) -> Vec<Pair<'a, Node>> {
-        of_maps(&self.nodes, &next.nodes)
+        self.nodes.differences(&next.nodes)
     }
 
     pub fn changed_networks<'a>(&'a self, next: &'a Self) -> Vec<Pair<'a, Network>> {

@@ -1,7 +1,7 @@
 //! Objects by ID, with an index of their references to other objects, so that finding the tasks of
 //! a node does not require a search of all tasks.
 
-use std::{net::IpAddr, sync::Arc};
+use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -13,7 +13,8 @@ use super::{
 };
 use crate::{
     id::{AttachmentId, NetworkId, NodeId, ServiceId, TaskId},
-    object::{Attachment, Network, Service, Task},
+    object::{Attachment, Network, Node, NodeState, Service, Task},
+    spec::Role,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,6 +35,11 @@ pub(super) enum Referent {
     Affinity,
     /// Draining tasks that nodes may still send new connections to.
     Withdrawal,
+    /// The address of a node, or of its data path.
+    Host(IpAddr),
+    Managers,
+    SilentNodes,
+    NodesWithoutVxlan,
 }
 
 impl Referent {
@@ -47,6 +53,18 @@ pub(super) trait Refers {
     type Id: Copy + Ord;
 
     fn referents(&self) -> Vec<Referent>;
+}
+
+impl Refers for Node {
+    type Id = NodeId;
+
+    fn referents(&self) -> Vec<Referent> {
+        let hosts = [self.description.address.ip(), self.description.data_path].map(Referent::Host);
+        let manager = (self.spec.role == Role::Manager).then_some(Referent::Managers);
+        let silent = (self.state == NodeState::Silent).then_some(Referent::SilentNodes);
+        let closed = self.description.no_vxlan.then_some(Referent::NodesWithoutVxlan);
+        hosts.into_iter().chain(manager).chain(silent).chain(closed).collect()
+    }
 }
 
 impl Refers for Task {
@@ -157,11 +175,12 @@ impl<T: Refers> Indexed<T> {
         let new = object.referents();
         let old = self.objects.get(&id).map(|old| old.referents()).unwrap_or_default();
         if old != new {
-            self.forget(id, old);
-            for referent in new {
-                let mut ids = self.index.get(&referent).cloned().unwrap_or_default();
+            let (old, new) = (BTreeSet::from_iter(old), BTreeSet::from_iter(new));
+            self.forget(id, old.difference(&new).copied().collect());
+            for referent in new.difference(&old) {
+                let mut ids = self.index.get(referent).cloned().unwrap_or_default();
                 ids.insert_mut(id);
-                self.index.insert_mut(referent, ids);
+                self.index.insert_mut(*referent, ids);
             }
         }
         self.objects.insert_mut(id, object);

@@ -1,13 +1,13 @@
 //! Read access to the objects of the cluster.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use super::{State, indexed::Referent};
 use crate::{
     id::{AttachmentId, NetworkId, NodeId, ServiceId, TaskId},
     object::{
-        Attachment, ClientCertificate, Cluster, Holder, Network, Node, NodeState, RemovedNode,
-        Service, Task, Wanted,
+        Attachment, ClientCertificate, Cluster, Holder, Network, Node, NodeDescription, NodeState,
+        RemovedNode, Service, Task, Wanted,
     },
     rejected::Rejected,
     time::Time,
@@ -32,6 +32,23 @@ impl State {
     /// Returns all nodes, ordered by ID.
     pub fn nodes(&self) -> impl Iterator<Item = &Arc<Node>> {
         self.nodes.values()
+    }
+
+    /// Returns the managers, ordered by ID.
+    pub fn manager_nodes(&self) -> impl Iterator<Item = &Arc<Node>> {
+        self.nodes.of(Referent::Managers)
+    }
+
+    pub(crate) fn nodes_without_vxlan(&self) -> impl Iterator<Item = &Arc<Node>> {
+        self.nodes.of(Referent::NodesWithoutVxlan)
+    }
+
+    /// Returns the nodes with the same address or data path address, ordered by ID.
+    pub fn nodes_at(&self, wanted: &NodeDescription) -> Vec<&Arc<Node>> {
+        let at = |address| self.nodes.of(Referent::Host(address));
+        let control = at(wanted.address.ip()).filter(|it| it.description.address == wanted.address);
+        let data = at(wanted.data_path).filter(|it| it.description.data_path == wanted.data_path);
+        BTreeMap::from_iter(control.chain(data).map(|it| (it.id, it))).into_values().collect()
     }
 
     /// Returns all networks, ordered by ID.

@@ -52,11 +52,7 @@ impl State {
     /// Rejects an address that another node uses: two nodes with one VTEP would get each other's
     /// frames.
     fn check_addresses(&self, id: NodeId, new: &NodeDescription) -> Result<(), Rejected> {
-        let other = self.nodes().find(|node| {
-            node.id != id
-                && (node.description.data_path == new.data_path
-                    || node.description.address == new.address)
-        });
+        let other = self.nodes_at(new).into_iter().find(|node| node.id != id);
         other.map_or(Ok(()), |other| {
             Err(Rejected::Forbidden {
                 what: format!("node {} cannot use address {}", new.hostname, new.data_path),
@@ -255,7 +251,8 @@ impl State {
     /// The leader has moved other machines away from the address before.
     fn delete_predecessors(&mut self, new: &NodeDescription) {
         let departed: Vec<_> = self
-            .nodes()
+            .nodes_at(new)
+            .into_iter()
             .filter(|node| node.state == NodeState::Down && node.spec.role == Role::Worker)
             .filter(|node| node.description.data_path == new.data_path)
             .filter(|node| node.description.address == new.address)
@@ -298,7 +295,7 @@ impl State {
     }
 
     fn managers(&self) -> usize {
-        self.nodes().filter(|node| node.spec.role == Role::Manager).count()
+        self.manager_nodes().count()
     }
 
     pub(super) fn change_node(
@@ -319,6 +316,7 @@ fn as_in_0_1_0(description: &NodeDescription) -> NodeDescription {
     NodeDescription {
         volumes: Default::default(),
         plugins: Default::default(),
+        local_networks: Default::default(),
         wide_routes: Default::default(),
         private: None,
         no_ipv6: false,

@@ -127,12 +127,36 @@ fn is_filter(object: &Object) -> bool {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SandboxInputs {
     sandbox: Sandbox,
-    networks: Vec<Option<(String, Vec<Subnet>, bool, u32, Option<Kind>)>>,
+    networks: Vec<Option<(String, Vec<Subnet>, bool, [u32; 2], Option<Kind>)>>,
     ingress: Vec<Option<IngressNetwork>>,
     host: HostPolicy,
     draining: Vec<(IpAddr, IpAddr)>,
     on_demand: Option<OnDemand>,
     point_to_point: Vec<(String, PointToPointLink)>,
+}
+
+impl SandboxInputs {
+    /// Returns whether the objects differ at most in the elements of VIPs and their backends.
+    pub(crate) fn differs_only_in_vips(&self, mut other: Self) -> bool {
+        let vips = std::mem::replace(&mut other.sandbox.vips, self.sandbox.vips.clone());
+        other.draining.clone_from(&self.draining);
+        // The table comes and goes with the VIPs.
+        vips.is_empty() == self.sandbox.vips.is_empty() && *self == other
+    }
+
+    /// Returns what such a sandbox has, given what it should have: without its VIPs, and without
+    /// kernel parameters, as if it had been observed.
+    pub(crate) fn present(&self, wanted: &Objects) -> Objects {
+        let is_same = |object: &Object| match object {
+            Object::Element(it) => !vip::SETS.contains(&it.set) && !vip::DRAINING.contains(&it.set),
+            other => !matches!(other, Object::Sysctl(..)),
+        };
+        let same = wanted.iter().filter(|(_, object)| is_same(object));
+        let mut present: Objects =
+            same.map(|(key, object)| (key.clone(), object.clone())).collect();
+        put_all(&mut present, self.draining.iter().copied().map(vip::draining_element));
+        present
+    }
 }
 
 pub(crate) fn sandbox_inputs(
@@ -144,9 +168,9 @@ pub(crate) fn sandbox_inputs(
     let links = point_to_point::of(key, dataplane).map(|(name, link)| (name.clone(), link.clone()));
     let network = |key: &NetworkKey| {
         let network = dataplane.networks.get(key)?;
-        let mtu = network_mtu(dataplane, *key, facts);
+        let sizes = [network_mtu(dataplane, *key, facts), gso_max(network, facts)];
         let kind = inner_kind(network);
-        Some((network.id.clone(), network.subnets.clone(), network.internal, mtu, kind))
+        Some((network.id.clone(), network.subnets.clone(), network.internal, sizes, kind))
     };
     let ingress = |on| dataplane.ingress.networks.get(on).cloned();
     Some(SandboxInputs {
@@ -246,6 +270,10 @@ fn network_mtu(dataplane: &Dataplane, key: NetworkKey, facts: Facts) -> u32 {
         Kind::Bridge(_) | Kind::Ovs(_) => network.mtu.unwrap_or(mtu::ETHERNET),
         Kind::Macvlan(_) | Kind::Ipvlan(_) => network.mtu.unwrap_or(mtu::OF_THE_PARENT),
     }
+}
+
+fn gso_max(network: &Network, facts: Facts) -> u32 {
+    if matches!(network.kind, Kind::Overlay(Overlay::Plain(_))) { facts.big_tcp.size() } else { 0 }
 }
 
 fn put_all(objects: &mut Objects, new: impl IntoIterator<Item = Object>) {

@@ -9,7 +9,7 @@ use std::net::IpAddr;
 
 use weft_wireguard::Member;
 
-use super::{Facts, by_family, device, element, network_mtu, put_all, tunnel, unrouted};
+use super::{Facts, by_family, device, element, gso_max, network_mtu, put_all, tunnel, unrouted};
 use crate::dataplane::{
     Bridge, Dataplane, Kind, Network, NetworkKey, Overlay, Plain, Remote, Subnet,
 };
@@ -44,6 +44,7 @@ pub(super) fn compile(
             let link = bridge_link(network, mtu);
             match (key, overlay) {
                 (NetworkKey::Vni(vni), Overlay::Plain(plain)) => {
+                    let link = Link { gso_max: gso_max(network, facts), ..link.clone() };
                     vxlan(host, vni, &bridge, &link, plain, dataplane);
                 }
                 (NetworkKey::Vni(vni), Overlay::Encrypted(members)) => {

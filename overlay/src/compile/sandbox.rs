@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 
 use super::{
-    Facts, InnerEnd, TUNNEL_USERS, Wanted, address_in, by_family, device, element, entry, ingress,
+    Facts, InnerEnd, TUNNEL_USERS, Wanted, address_in, device, element, entry, gso_max, ingress,
     network_mtu, parent, policy, tunnel, unrouted, vip,
 };
 use crate::dataplane::{Bridge, Dataplane, IpvlanMode, Kind, Network, NetworkKey, Port, Sandbox};
@@ -66,7 +66,8 @@ pub(super) fn outside(
         let reflected = facts.foreign_forward
             && port.addresses.iter().any(|net| published.contains(&net.addr()));
         let flags = PortFlags { hairpin: reflected, ..port_flags(network, port) };
-        let veth = Link::new(LinkKind::Veth, names::alias(&network.id), mtu);
+        let gso_max = gso_max(network, *facts);
+        let veth = Link { gso_max, ..Link::new(LinkKind::Veth, names::alias(&network.id), mtu) };
         if device::switch(network).is_some() {
             put(host, Object::Link(outer.clone(), veth));
             put(host, switch_port(&outer, &bridge, key));
@@ -110,7 +111,8 @@ pub(super) fn inside(key: &str, sandbox: &Sandbox, dataplane: &Dataplane, facts:
         let veth =
             device::bridge(on, network).map(|_| LinkKind::Inner { outer: names::veth(key, on) });
         let Some(kind) = veth.or_else(|| parent::member(on, network)) else { continue };
-        inner_end(&mut inside, kind, network, port, mtu);
+        let link = Link::new(kind, names::alias(&network.id), mtu);
+        inner_end(&mut inside, Link { gso_max: gso_max(network, facts), ..link }, network, port);
         if network.kind.overlay().is_some() {
             // The path MTU between the nodes may shrink without notice. Over IPv4 routers fragment
             // packets; over IPv6 only the sender can (RFC 8200, section 5), and TCP detects by
@@ -126,10 +128,7 @@ pub(super) fn inside(key: &str, sandbox: &Sandbox, dataplane: &Dataplane, facts:
             put(&mut inside, setting("net/ipv6/conf/lo/disable_ipv6", "0"));
         }
     }
-    for (vip, backend) in vip::draining(sandbox, dataplane) {
-        let set = by_family(vip, Set::DrainingBackends4, Set::DrainingBackends6);
-        put(&mut inside, element(set, vec![vip.into(), backend.into()]));
-    }
+    super::put_all(&mut inside, vip::draining(sandbox, dataplane).map(vip::draining_element));
     if let Some(on_demand) = dataplane.on_demand.get(key) {
         vip::on_demand(&mut inside, on_demand);
     }
@@ -251,10 +250,9 @@ fn port_flags(network: &Network, port: &Port) -> PortFlags {
     PortFlags { isolated: isolated_bridge(network).is_some_and(alone), ..SANDBOX_PORT }
 }
 
-fn inner_end(inside: &mut Objects, kind: LinkKind, network: &Network, port: &Port, mtu: u32) {
+fn inner_end(inside: &mut Objects, link: Link, network: &Network, port: &Port) {
     let mac = parent::has_own_mac(network).then_some(port.mac);
-    let link = Link { mac, ..Link::new(kind, names::alias(&network.id), mtu) };
-    put(inside, Object::Link(port.ifname.clone(), link));
+    put(inside, Object::Link(port.ifname.clone(), Link { mac, ..link }));
     for net in &port.addresses {
         put(inside, Object::Address(port.ifname.clone(), *net));
     }

@@ -4,12 +4,14 @@ use std::net::IpAddr;
 
 use super::{address_in, element, entry, put_all};
 use crate::dataplane::{Dataplane, OnDemand, Sandbox, Vips};
-use crate::kernel::state::{Field, Objects, Set, put};
+use crate::kernel::state::{Field, Object, Objects, Set, put};
 use crate::names::{SLOTS, stable_hash};
 
 /// The sets that [`compile`] fills.
 pub(crate) const SETS: [Set; 6] =
     [Set::Vips4, Set::Vips6, Set::Only4, Set::Only6, Set::Backends4, Set::Backends6];
+
+pub(super) const DRAINING: [Set; 2] = [Set::DrainingBackends4, Set::DrainingBackends6];
 
 /// Adds the elements of these VIPs. A VIP without backends stays in the set of VIPs, so that
 /// connections are refused instead of timing out.
@@ -52,6 +54,10 @@ pub(super) fn draining(
 ) -> impl Iterator<Item = (IpAddr, IpAddr)> {
     let own = dataplane.draining.iter().filter(|(vip, _)| sandbox.vips.contains_key(vip));
     own.flat_map(|(vip, backends)| backends.iter().map(|backend| (*vip, *backend)))
+}
+
+pub(super) fn draining_element((vip, backend): (IpAddr, IpAddr)) -> Object {
+    element(DRAINING[usize::from(vip.is_ipv6())], vec![vip.into(), backend.into()])
 }
 
 /// Fills the slots round-robin. If there are more backends than slots, each sandbox starts at a

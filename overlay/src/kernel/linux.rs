@@ -183,6 +183,7 @@ impl LinuxKernel {
         self.host.tables(&[Table::Host, Table::Bridge], &[], &self.skeletons, &mut objects)?;
         sysctl::observe(&look.sysctls, &mut objects);
         seen.facts.underlay_mtu = links.underlay_mtu;
+        seen.facts.big_tcp = links.big_tcp;
         seen.facts.forwarding = forwarding::observe(&self.run_dir);
         for (family, forwarding) in [Family::V4, Family::V6].into_iter().zip(seen.facts.forwarding)
         {

@@ -118,6 +118,7 @@ pub struct Observation {
 pub struct Facts {
     /// MTU of the path to the other nodes, in bytes. `None` if there is no path.
     pub underlay_mtu: Option<u32>,
+    pub big_tcp: crate::big_tcp::BigTcp,
     /// Whether another firewall hooks forwarded packets. Bridged frames must then keep passing
     /// through it if they did before (Docker and Kubernetes need that).
     pub foreign_forward: bool,

@@ -3,7 +3,7 @@
 //! The kernel handles a request inside `send`, so its answer is ready when `send` returns: a
 //! blocking socket on its own thread is enough, and a batch costs two system calls.
 
-use std::fmt;
+use std::cell::Cell;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 
@@ -38,17 +38,32 @@ const ANSWER_SECONDS: i64 = 5;
 type Answer = Result<(), i32>;
 
 /// A bound netlink socket of one protocol in one namespace.
+#[derive(Debug)]
 pub(crate) struct Socket {
     fd: OwnedFd,
     port: u32,
     sequence: u32,
-    buffer: Vec<u8>,
 }
 
-/// Hides the buffer, which may contain a private key.
-impl fmt::Debug for Socket {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Socket").field("port", &self.port).finish_non_exhaustive()
+thread_local! {
+    /// The sockets of a thread share a buffer, because each container has two of them.
+    static SPARE: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+}
+
+struct Datagram {
+    buffer: Vec<u8>,
+    length: usize,
+}
+
+impl Datagram {
+    fn bytes(&self) -> &[u8] {
+        &self.buffer[..self.length]
+    }
+}
+
+impl Drop for Datagram {
+    fn drop(&mut self) {
+        SPARE.set(std::mem::take(&mut self.buffer));
     }
 }
 
@@ -70,12 +85,12 @@ impl Socket {
         let _ = sys::set_buffer(&fd, sys::Buffer::Send, SEND_BUFFER);
         let patience = nix::sys::time::TimeVal::new(ANSWER_SECONDS, 0);
         setsockopt(&fd, sockopt::ReceiveTimeout, &patience).map_err(|errno| fail(errno.into()))?;
-        Ok(Self { fd, port, sequence: 0, buffer: vec![0; BUFFER] })
+        Ok(Self { fd, port, sequence: 0 })
     }
 
     /// Wraps a socket whose other end answers in place of a kernel; `fd` must not block.
     pub(crate) fn over(fd: OwnedFd) -> Self {
-        Self { fd, port: 0, sequence: 0, buffer: vec![0; BUFFER] }
+        Self { fd, port: 0, sequence: 0 }
     }
 
     /// Enlarges the receive buffer, and lets a full one lose messages without an error.
@@ -137,8 +152,8 @@ impl Socket {
     fn errors_until(&mut self, first: u32, last: usize) -> io::Result<Vec<(usize, i32)>> {
         let mut errors = Vec::new();
         loop {
-            let (length, _) = sys::receive(&self.fd, &mut self.buffer, 0)?;
-            for message in codec::messages(&self.buffer[..length]) {
+            let datagram = self.receive(0)?;
+            for message in codec::messages(datagram.bytes()) {
                 let index = message.sequence.wrapping_sub(first) as usize;
                 if message.kind != NLMSG_ERROR || index > last {
                     continue;
@@ -163,12 +178,18 @@ impl Socket {
     /// Passes the messages of at most `limit` datagrams to `each`, without waiting for any.
     pub(crate) fn drain(&mut self, limit: usize, mut each: impl FnMut(&Received<'_>)) {
         for _ in 0..limit {
-            let Ok((length, _)) = sys::receive(&self.fd, &mut self.buffer, libc::MSG_DONTWAIT)
-            else {
+            let Ok(datagram) = self.receive(libc::MSG_DONTWAIT) else {
                 return;
             };
-            codec::messages(&self.buffer[..length]).for_each(|message| each(&message));
+            codec::messages(datagram.bytes()).for_each(|message| each(&message));
         }
+    }
+
+    fn receive(&self, flags: i32) -> io::Result<Datagram> {
+        let mut datagram = Datagram { buffer: SPARE.take(), length: 0 };
+        datagram.buffer.resize(BUFFER, 0);
+        (datagram.length, _) = sys::receive(&self.fd, &mut datagram.buffer, flags)?;
+        Ok(datagram)
     }
 
     fn send(&self, bytes: &[u8]) -> io::Result<()> {
@@ -179,8 +200,8 @@ impl Socket {
     fn collect(&mut self, first: u32, count: usize) -> io::Result<Vec<Answer>> {
         let mut answers = vec![None; count];
         while answers.iter().any(Option::is_none) {
-            let (length, _) = sys::receive(&self.fd, &mut self.buffer, 0)?;
-            for message in codec::messages(&self.buffer[..length]) {
+            let datagram = self.receive(0)?;
+            for message in codec::messages(datagram.bytes()) {
                 let index = message.sequence.wrapping_sub(first) as usize;
                 if message.kind == NLMSG_ERROR
                     && let Some(answer) = answers.get_mut(index)
@@ -205,8 +226,8 @@ impl Socket {
         self.send(&question.finish(sequence)).map_err(fail)?;
         let mut interrupted = false;
         loop {
-            let (length, _) = sys::receive(&self.fd, &mut self.buffer, 0).map_err(fail)?;
-            for message in codec::messages(&self.buffer[..length]) {
+            let datagram = self.receive(0).map_err(fail)?;
+            for message in codec::messages(datagram.bytes()) {
                 if message.sequence != sequence {
                     continue;
                 }

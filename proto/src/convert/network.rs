@@ -168,7 +168,7 @@ fn pool_of(wire: &v1::IpamConfig) -> Result<PoolSpec, Invalid> {
 
 /// Converts a network to its message, with its members and address usage.
 pub fn network(state: &State, network: &Network) -> v1::Network {
-    let attached = state.attachments().filter(|attached| attached.network == network.id);
+    let attached = state.attachments_to(network.id);
     let attached = attached.map(|attached| endpoint(state, network, attached));
     let uses = network.subnets.iter().map(|subnet| pool_use(state, network, subnet));
     v1::Network {

@@ -164,6 +164,7 @@ pub fn description(description: &NodeDescription) -> v1::NodeDescription {
         used_prefixes,
         wide_routes,
         volumes: NodeVolumes { filled, mounted },
+        local_networks,
         certificate_expires,
         plugins,
         no_ipv6,
@@ -193,6 +194,7 @@ pub fn description(description: &NodeDescription) -> v1::NodeDescription {
         wide_routes: wide_routes.iter().map(ToString::to_string).collect(),
         filled_volumes: filled,
         mounted_volumes: mounted,
+        local_networks: local_networks.into_iter().collect(),
         certificate_expires_at: certificate_expires.map(value::timestamp),
         plugins: self::plugins(&plugins),
         no_ipv6,
@@ -230,6 +232,7 @@ pub fn description_of(wire: &v1::NodeDescription) -> Result<NodeDescription, Inv
         wide_routes,
         filled_volumes,
         mounted_volumes,
+        local_networks,
         certificate_expires_at,
         plugins,
         no_ipv6,
@@ -284,6 +287,9 @@ pub fn description_of(wire: &v1::NodeDescription) -> Result<NodeDescription, Inv
         wide_routes: (wide_routes.iter().take(USED_PREFIXES_MAX))
             .map(|text| value::prefix(Field::WideRoute, text))
             .collect::<Result<_, _>>()?,
+        local_networks: (local_networks.into_iter().filter(|name| name.len() <= NETWORK_NAME_MAX))
+            .take(NodeDescription::NETWORKS_MAX)
+            .collect(),
         volumes: NodeVolumes {
             filled: volumes(&filled_volumes)?,
             mounted: volumes(&mounted_volumes)?,
@@ -304,6 +310,9 @@ pub fn description_of(wire: &v1::NodeDescription) -> Result<NodeDescription, Inv
         stopped: false,
     })
 }
+
+/// Longer names are not valid, and would only fill the log.
+const NETWORK_NAME_MAX: usize = 255;
 
 fn volumes(wire: &BTreeMap<String, u64>) -> Result<BTreeMap<String, u64>, Invalid> {
     let kept = wire.iter().take(NodeVolumes::MAX);
@@ -339,6 +348,7 @@ mod tests {
             nano_cpus: 2_000_000_000,
             memory: 1 << 30,
             used_prefixes: ["10.0.0.0/24".parse().unwrap()].into(),
+            local_networks: ["lan".into()].into(),
             wide_routes: ["10.0.0.0/8".parse().unwrap()].into(),
             volumes: NodeVolumes {
                 filled: [("db".into(), 7)].into(),

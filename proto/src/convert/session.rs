@@ -1,8 +1,14 @@
 //! Messages between a worker and its manager that contain types of the model, encoded as bytes:
 //! assignments in one direction, reports in the other.
 
+use std::sync::{Arc, OnceLock};
+
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use weft_model::{Change, TunnelReport, command::TaskReport};
+use weft_model::{
+    Assignments, Change, TunnelReport,
+    assignments::{Item, Key},
+    command::TaskReport,
+};
 
 use crate::{msgpack, v1::session_response};
 
@@ -23,6 +29,36 @@ pub struct AssignmentsUpdate {
     /// Revision that the changes result in.
     pub results_in: u64,
     pub changes: Vec<Change>,
+    /// Items to set after the changes. In a decoded update, they are among those.
+    pub shared: Vec<Arc<SharedItem>>,
+}
+
+/// An item that is encoded once for all nodes that get it.
+#[derive(Debug)]
+pub struct SharedItem {
+    pub key: Key,
+    pub item: Item,
+    encoded: OnceLock<Box<[u8]>>,
+}
+
+impl SharedItem {
+    pub fn new(key: Key, item: Item) -> Self {
+        Self { key, item, encoded: OnceLock::new() }
+    }
+
+    fn change(&self) -> Change {
+        Change::Set(self.key, self.item.clone())
+    }
+
+    fn encoded(&self) -> &[u8] {
+        self.encoded.get_or_init(|| encode(&self.change()).as_slice().into())
+    }
+}
+
+impl PartialEq for SharedItem {
+    fn eq(&self, other: &Self) -> bool {
+        (self.key, &self.item) == (other.key, &other.item)
+    }
 }
 
 /// An update as far as this release understands it.
@@ -35,12 +71,29 @@ pub struct DecodedUpdate {
 }
 
 impl AssignmentsUpdate {
+    /// Returns all changes, in order.
+    pub fn into_changes(mut self) -> Vec<Change> {
+        self.changes.extend(self.shared.iter().map(|item| item.change()));
+        self.changes
+    }
+
+    pub fn apply_to(self, assignments: &mut Assignments) {
+        let revision = self.results_in;
+        assignments.take(self.into_changes(), revision);
+    }
+
     pub fn to_wire(&self) -> session_response::Assignments {
+        let mut changes = Vec::new();
+        let count = (self.changes.len() + self.shared.len()) as u32;
+        rmp::encode::write_array_len(&mut changes, count).expect("a vector takes all bytes");
+        self.changes.iter().for_each(|change| changes.extend(encode(change)));
+        changes.reserve_exact(self.shared.iter().map(|item| item.encoded().len()).sum());
+        self.shared.iter().for_each(|item| changes.extend_from_slice(item.encoded()));
         session_response::Assignments {
             complete: self.complete,
             applies_to: self.applies_to,
             results_in: self.results_in,
-            changes: encode(&self.changes),
+            changes,
         }
     }
 
@@ -56,6 +109,7 @@ impl AssignmentsUpdate {
             applies_to: wire.applies_to,
             results_in: wire.results_in,
             changes,
+            shared: Vec::new(),
         };
         Ok(DecodedUpdate { update, unreadable })
     }
@@ -141,6 +195,7 @@ mod tests {
         };
         let task = TaskId::from_bytes([1; 32]);
         let update = AssignmentsUpdate {
+            shared: Vec::new(),
             complete: false,
             applies_to: 4,
             results_in: 9,

@@ -318,6 +318,11 @@ impl Host {
         std::iter::once(program).chain(args.iter().map(|arg| (*arg).to_owned())).collect()
     }
 
+    /// Sets the size of the packets that `eth0` takes and merges. The `ip` of Debian 12 cannot.
+    pub fn set_gso_max(&self, bytes: u32) {
+        self.run(&["python3", "-c", include_str!("gso_max.py"), &bytes.to_string()]).ok();
+    }
+
     pub fn sh(&self, script: &str) -> Output {
         let mut output = self.namespaces.run(&["sh", "-ec", script], &[("WEFT_HOST", &self.uri())]);
         output.command = format!("{}# {script}", self.name());

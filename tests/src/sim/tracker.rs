@@ -119,10 +119,11 @@ impl AssignmentTracker {
         if update.complete {
             *known = Assignments::default();
         }
-        known.take(update.changes.clone(), update.results_in);
+        let changes = update.clone().into_changes();
+        known.take(changes.clone(), update.results_in);
         let mut inner = self.lock();
         if inner.level < schema::LEVEL
-            && let Some((level, part)) = schema::needs(&update.changes)
+            && let Some((level, part)) = schema::needs(&changes)
             && level > inner.level
         {
             let release = schema::release(inner.level);

@@ -6,6 +6,7 @@
 mod attach;
 mod autolock;
 mod bad_input;
+mod big_tcp;
 mod certificates;
 mod closed;
 mod cloud_stack;
@@ -89,3 +90,4 @@ mod vip;
 mod volume_backups;
 mod volume_moves;
 mod volumes;
+mod web;

@@ -18,7 +18,7 @@ fn shop(name: &str) -> Lab {
 }
 
 /// Waits until `output` has all the words, and returns it.
-fn shows(words: &[&str], output: impl Fn() -> String) -> String {
+pub fn shows(words: &[&str], output: impl Fn() -> String) -> String {
     eventually(&format!("the output has {words:?}"), std::time::Duration::from_secs(60), || {
         let text = output();
         if words.iter().all(|word| text.contains(word)) { Ok(text) } else { Err(text) }
@@ -66,26 +66,6 @@ fn trace_names_the_hop_at_which_a_connection_stops() {
 }
 
 #[test]
-#[ignore = "soak: needs Debian's Chromium, because the snap of Ubuntu cannot run in the lab"]
-fn web_page_is_rendered_by_a_browser() {
-    let lab = shop("browser");
-    let manager = lab.host(1);
-    manager.run(&["chromium", "--version"]).ok();
-    manager.stop();
-    manager.start_with(&["--web-addr", "127.0.0.1:9324"]);
-    shows(&["are healthy"], || manager.weft(&["top"]).to_string());
-    manager.cli("exec -d web.1 ping -i 0.1 -s 1000 db").ok();
-    let create = "service create -d --name stuck --constraint node.labels.disk==<b>ssd</b>";
-    weft(&lab, &format!("{create} {} true", lab.image())).ok();
-    let profile = format!("--user-data-dir={}", lab.dir().join("browser").display());
-    // Chromium needs `--no-sandbox` as root.
-    let command = "chromium --headless --no-sandbox --disable-gpu --no-first-run --no-proxy-server \
-                   --disable-background-networking --disable-component-update --virtual-time-budget=1000 --dump-dom";
-    let argv: Vec<_> = command.split(' ').chain([profile.as_str(), PAGE]).collect();
-    shows(&["1 problem", "&lt;b&gt;ssd", "<td>n2</td>", "<path"], || manager.run(&argv).ok());
-}
-
-#[test]
 fn top_and_the_web_page_show_traffic_and_problems() {
     let lab = shop("overview");
     let manager = lab.host(1);
@@ -115,6 +95,9 @@ fn top_and_the_web_page_show_traffic_and_problems() {
     shows(&["problem: service stuck", "node.labels.disk"], top);
     let json = shows(&["service stuck"], || fetch("", "overview.json").ok());
     assert!(!json.contains("tulip"), "{json}");
+    let page = shows(&["Service stuck"], || fetch("", "view/services/stuck").ok());
+    assert!(page.contains("shows no logs") && !page.contains("tulip"), "{page}");
+    assert!(fetch("", "log/web").to_string().contains("403"));
     assert!(fetch("--header 'Host: example.org'", "").to_string().contains("403"));
     assert!(fetch("--post-data x", "").to_string().contains("405"));
     lab.host(2).kill9();

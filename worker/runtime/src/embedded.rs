@@ -25,6 +25,7 @@ use crate::{
 mod config;
 mod control;
 mod copy;
+mod counters;
 mod events;
 mod locks;
 mod options;

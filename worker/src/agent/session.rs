@@ -29,11 +29,11 @@ use acks::AckTracker;
 pub const QUEUE: usize = 64;
 /// Timeout for a manager's first message. The connection's own keep-alive detects a lost manager
 /// later on.
-const WELCOME_DEADLINE: Duration = Duration::from_secs(5);
+pub const WELCOME_DEADLINE: Duration = Duration::from_secs(5);
 /// Timeout for a manager in the first round.
 const DIAL_DEADLINE: Duration = Duration::from_millis(1500);
 /// Minimum and maximum delay before another attempt.
-const BACK_OFF: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
+pub const BACK_OFF: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
 /// Delay before the assignments are saved again after a failure.
 const KEEP_AGAIN: Duration = Duration::from_secs(2);
 /// Maximum number of reports in one message; with the longest texts they stay below a manager's
@@ -187,7 +187,8 @@ impl<D: Dial> Session<D> {
                 changed = self.description.changed() => {
                     let next = self.description.borrow_and_update().clone();
                     hello.description.volumes.clone_from(&next.volumes);
-                    // Volumes change too often for a new session, which any other change needs.
+                    hello.description.local_networks.clone_from(&next.local_networks);
+                    // These change too often for a new session, which any other change needs.
                     if changed.is_err() || hello.description != next {
                         return Ok(());
                     }
@@ -252,7 +253,7 @@ impl<D: Dial> Session<D> {
                     }
                     Assignments::clone(&present)
                 };
-                next.take(update.changes, update.results_in);
+                update.apply_to(&mut next);
                 next.keep_paths(&self.assigned.borrow().1);
                 self.assign(next, acks);
                 Ok(())

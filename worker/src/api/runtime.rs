@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tonic::{Request, Response, Status, Streaming};
 use weft_proto::{
     Message as _,
-    convert::status::refused,
+    convert::{status::refused, usage, value},
     v1::{self, runtime_service_server::RuntimeService},
 };
 use weft_worker_runtime::{CopyAction, Copying};
@@ -19,7 +19,7 @@ use weft_worker_runtime::{CopyAction, Copying};
 use super::{
     Reply, RetryCache, Sources, blocking, containers::run_detached, internal, refusal::status,
 };
-use crate::{plugins::volumes::VolumeDrivers, worker::Worker};
+use crate::{history::History, plugins::volumes::VolumeDrivers, worker::Worker};
 
 /// Maximum size of a part of an archive: the capacity of a pipe.
 const PART: usize = 64 << 10;
@@ -27,13 +27,14 @@ const PART: usize = 64 << 10;
 pub struct RuntimeApi {
     sources: Sources,
     volume_drivers: VolumeDrivers,
+    history: History,
     retries: RetryCache,
 }
 
 impl RuntimeApi {
     pub fn new(worker: &Worker) -> Self {
-        let volume_drivers = worker.volume_drivers();
-        Self { sources: worker.into(), volume_drivers, retries: RetryCache::default() }
+        let (volume_drivers, history) = (worker.volume_drivers(), worker.history());
+        Self { sources: worker.into(), volume_drivers, history, retries: RetryCache::default() }
     }
 
     async fn set_paused(
@@ -119,6 +120,16 @@ impl RuntimeService for RuntimeApi {
         let runtime = self.sources.embedded()?.clone();
         let stats = blocking(move || stats::measure(&runtime, chosen)).await?;
         Ok(Response::new(v1::StatsResponse { stats }))
+    }
+
+    async fn history(
+        &self,
+        request: Request<v1::UsageHistoryRequest>,
+    ) -> Reply<v1::UsageHistoryResponse> {
+        let v1::UsageHistoryRequest { ids, newest } = request.get_ref();
+        let series = self.history.series(ids, if *newest { 1 } else { usage::POINTS });
+        let interval = Some(value::duration(usage::INTERVAL));
+        Ok(Response::new(v1::UsageHistoryResponse { interval, series }))
     }
 
     async fn stat_path(&self, request: Request<v1::ContainerPath>) -> Reply<v1::PathStat> {

@@ -189,7 +189,7 @@ impl<'a> AssignmentIndex<'a> {
         let underlay = Underlay {
             vtep: node.data_path,
             port: cluster.data_path_port,
-            members: cluster.members.clone(),
+            members: BTreeSet::clone(&cluster.members),
         };
         let networks = self
             .networks
@@ -261,7 +261,7 @@ impl<'a> AssignmentIndex<'a> {
 
     /// Returns the VTEPs that this node accepts packets from.
     pub fn members(&self) -> BTreeSet<IpAddr> {
-        self.cluster.map(|cluster| cluster.members.clone()).unwrap_or_default()
+        self.cluster.map(|cluster| BTreeSet::clone(&cluster.members)).unwrap_or_default()
     }
 }
 

@@ -78,7 +78,8 @@ impl Worker {
     pub async fn start(config: &Config) -> Result<Self, StartError> {
         let mut runtime = EmbeddedConfig::new(&config.run_dir, &config.state_dir);
         runtime.defaults = config.containers.clone();
-        let runtime: Arc<dyn Runtime> = Arc::new(Embedded::new(runtime)?);
+        let embedded = Embedded::new(runtime)?;
+        let runtime: Arc<dyn Runtime> = Arc::new(embedded.clone());
         let holders = Holders::new(&config.run_dir, &config.state_dir)?;
         let port_holders = holders.clone();
         let backend = |session_status| -> Arc<dyn AttachmentBackend> {
@@ -112,7 +113,9 @@ impl Worker {
         let (plugins, volume_drivers) = (worker.plugins(), worker.volume_drivers());
         let gateway =
             worker.attachments().run_gateway(attach::GatewayProcess::new(&config.run_dir));
+        let history = worker.history().run(embedded, worker.assigned());
         let running = worker.running.get_mut();
+        running.spawn(history);
         running.spawn(gateway);
         running.spawn(housekeeping.run());
         running.spawn(plugins.run());
@@ -248,6 +251,7 @@ impl Worker {
             links,
             firewalls: None,
             shared_port: None,
+            history: Default::default(),
             lost,
             running: running.into(),
             session: JoinSet::new().into(),

@@ -35,7 +35,7 @@ pub fn path(peer: &TunnelPeer) -> Option<String> {
     Some(if peer.tls { format!("{path}, TLS") } else { path })
 }
 
-fn round_trip(peer: &TunnelPeer) -> String {
+pub fn round_trip(peer: &TunnelPeer) -> String {
     match peer.round_trip.map(|time| nanoseconds(Some(time)) as f64 / 1e6) {
         None => "-".to_owned(),
         Some(time @ ..10.0) => format!("{time:.1}ms"),

@@ -12,7 +12,7 @@ use weft_model::{
     AttachmentId, Command, Network, Node, NodeId, Service, State,
     command::NewExternalAttachment,
     object::{DeviceAccess, DeviceGateway, NodeState, SecretKey},
-    spec::{Field, Invalid, Protocol, Role},
+    spec::{Field, Invalid, Protocol},
     tunnel::WIREGUARD_PORT,
 };
 use weft_proto::{
@@ -112,7 +112,7 @@ fn gateway_node(
     network: &Network,
     asked: Option<NodeId>,
 ) -> Result<Arc<Node>, Status> {
-    let managers = state.nodes().filter(|it| it.spec.role == Role::Manager);
+    let managers = state.manager_nodes();
     let best = managers.min_by_key(|it| {
         let is_new = state.gateway_of(it.id).is_none();
         (it.state != NodeState::Ready, is_new, it.description.private.is_none(), it.number)

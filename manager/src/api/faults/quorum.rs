@@ -6,7 +6,6 @@ use tonic::{Code, Status};
 use weft_model::{
     Node, NodeId, State,
     fault::{Effect, Fault, FaultSpec, Loss},
-    spec::Role,
 };
 use weft_proto::convert::{details::with_reason, reason::Reason, status::hinted};
 
@@ -47,7 +46,7 @@ impl Links<'_> {
     }
 
     fn managers(&self) -> impl Iterator<Item = &Arc<Node>> {
-        self.state.nodes().filter(|node| node.spec.role == Role::Manager)
+        self.state.manager_nodes()
     }
 
     fn severs_managers(&self) -> bool {

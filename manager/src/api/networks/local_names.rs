@@ -1,11 +1,11 @@
-//! Keeps the cluster's networks from taking the names of the nodes' own. Those are not in the
-//! state, so the nodes are asked.
+//! Keeps the cluster's networks from taking the names of the nodes' own. A node reports them a
+//! moment later, so it is asked itself: in a large cluster, only if it may have the name.
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream};
 use tonic::{Code, Request, Status};
-use weft_model::Node;
+use weft_model::{Node, object::NodeDescription};
 use weft_proto::{
     convert::status::hinted,
     v1::{self, local_network_service_client::LocalNetworkServiceClient},
@@ -28,7 +28,8 @@ pub(in crate::api) async fn refuse_local_names(
     new.retain(|name| !state.networks().any(|it| it.spec.name.eq_ignore_ascii_case(name)));
     let Some(own) = state.node(manager.node()).filter(|_| !new.is_empty()) else { return Ok(()) };
     let mut calls = Vec::new();
-    for node in state.nodes().filter(|node| node.in_touch()) {
+    let is_small = state.nodes().nth(PARALLEL).is_none();
+    for node in state.nodes().filter(|it| it.in_touch() && (is_small || may_have(it, &new))) {
         calls.push(networks_of(manager, own, node));
     }
     let answers = stream::iter(calls).buffer_unordered(PARALLEL);
@@ -44,6 +45,13 @@ pub(in crate::api) async fn refuse_local_names(
         }
     }
     Ok(())
+}
+
+/// Every node has predefined networks, so one that names none is of an earlier release.
+fn may_have(node: &Node, names: &[&str]) -> bool {
+    let known = &node.description.local_networks;
+    !(1..NodeDescription::NETWORKS_MAX).contains(&known.len())
+        || names.iter().any(|name| known.contains(&name.to_ascii_lowercase()))
 }
 
 /// Lists the networks of a node as `weft --node` does. A worker accepts the call only if a manager

@@ -96,7 +96,7 @@ async fn workers_get_the_same_assignments_from_both_releases() {
         if update.complete {
             held.items = Default::default();
         }
-        held.take(update.changes, update.results_in);
+        update.apply_to(&mut held);
         // The recording may end before the follower has the leader's last entries.
         if let Some(state) = states.get(&held.revision) {
             assert_eq!(*held, without_later_additions(state.assignments(node)));

@@ -13,6 +13,8 @@ fn vips() -> impl Strategy<Value = Vips> {
 
 fn with_vips(params: &Params, vips: Vips) -> Dataplane {
     let (mut desired, vips) = (dataplane(params), Arc::new(vips));
+    let drained = vips.iter().filter(|(_, backends)| backends.len() == 1);
+    desired.draining = drained.map(|(vip, _)| (*vip, [[10, 0, 0, 9].into()].into())).collect();
     desired.sandboxes.values_mut().for_each(|sandbox| sandbox.vips = Arc::clone(&vips));
     desired
 }

@@ -31,6 +31,10 @@ pub(crate) struct RawLink {
     pub(crate) index: u32,
     pub(crate) name: String,
     pub(crate) mtu: u32,
+    /// Largest packets of IPv4 and IPv6 before segmentation, and the most that the driver allows for
+    /// them, in bytes; 0 if the kernel has no such setting.
+    pub(crate) gso_max: [u32; 2],
+    pub(crate) tso_max: u32,
     pub(crate) group: u32,
     up: bool,
     pub(crate) loopback: bool,
@@ -109,6 +113,9 @@ fn parse(body: &[u8]) -> Option<RawLink> {
         match kind {
             IFLA_IFNAME => link.name = get_text(value),
             IFLA_MTU => link.mtu = get_u32(value, 0)?,
+            IFLA_GSO_IPV4_MAX_SIZE => link.gso_max[0] = get_u32(value, 0)?,
+            IFLA_GSO_MAX_SIZE => link.gso_max[1] = get_u32(value, 0)?,
+            IFLA_TSO_MAX_SIZE => link.tso_max = get_u32(value, 0)?,
             IFLA_IFALIAS => link.alias = get_text(value),
             IFLA_GROUP => link.group = get_u32(value, 0)?,
             IFLA_ADDRESS => link.mac = value.try_into().ok().map(Mac),
@@ -318,6 +325,7 @@ fn value(raw: &RawLink, all: &Indexes, parents: &Indexes, veth: LinkKind) -> Lin
         kind,
         alias: raw.alias.clone(),
         mtu: raw.mtu,
+        gso_max: raw.gso_max[0].min(raw.gso_max[1]),
         master: raw.master.map(|index| all.name(index).unwrap_or_default().to_owned()),
         port: raw.port,
         up: raw.up,

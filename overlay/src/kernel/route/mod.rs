@@ -6,6 +6,7 @@ use super::indexes::Indexes;
 use super::socket::Socket;
 use super::state::{Netns, Object, Objects, Observer};
 use super::{HostLook, KernelError};
+use crate::big_tcp::BigTcp;
 
 pub(crate) mod child;
 pub(crate) mod link;
@@ -17,6 +18,7 @@ pub(crate) struct HostLinks {
     pub(crate) objects: Objects,
     pub(crate) indexes: Indexes,
     pub(crate) underlay_mtu: Option<u32>,
+    pub(crate) big_tcp: BigTcp,
     pub(crate) switched: BTreeSet<(String, u32, bool)>,
 }
 
@@ -36,10 +38,17 @@ pub(crate) fn observe_host(
         Some(vtep) => path_mtu.mtu(socket, &dump, vtep, &look.members, look.thorough)?,
         None => None,
     };
+    let cards = dump.iter().filter(|link| path_mtu.devices.contains(&link.index));
+    let family = usize::from(look.vtep.is_some_and(|vtep| vtep.is_ipv6()));
+    let vxlans = dump.iter().filter(|link| link.vxlan.is_some() && ours.name(link.index).is_some());
+    let big_tcp = BigTcp {
+        card: cards.map(|link| link.gso_max[family]).min().unwrap_or(0),
+        vxlan: vxlans.map(|link| link.tso_max).min(),
+    };
     let netns = &Netns::Host;
     Object::observe(&mut Observer { socket, netns, ours: &ours, objects: &mut objects })?;
     let switched = link::switched(&dump);
-    Ok(HostLinks { objects, indexes, underlay_mtu, switched })
+    Ok(HostLinks { objects, indexes, underlay_mtu, big_tcp, switched })
 }
 
 /// Result of a look at the tunnel's links.

@@ -24,6 +24,8 @@ const EXPIRES: usize = 8;
 pub(crate) struct PathMtu {
     /// The last question, with its answer.
     known: Option<(Question, Option<u32>)>,
+    /// Indexes of the devices of these paths.
+    pub(crate) devices: BTreeSet<u32>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -57,13 +59,15 @@ impl PathMtu {
         {
             return Ok(*answer);
         }
-        let path_mtu = question.members.iter().filter_map(|to| lookup(socket, links, vtep, *to));
-        let mut answer = path_mtu.min();
-        if answer.is_none() {
+        let paths = question.members.iter().filter_map(|to| lookup(socket, links, vtep, *to));
+        let mut paths = Vec::from_iter(paths);
+        if paths.is_empty() {
             let held = address::dump(socket)?.into_iter().find(|(_, net)| net.addr() == vtep);
             let holder = held.and_then(|(index, _)| links.iter().find(|link| link.index == index));
-            answer = holder.filter(|link| leads_out(link)).map(|link| link.mtu);
+            paths.extend(holder.filter(|link| leads_out(link)).map(|link| (link.index, link.mtu)));
         }
+        let answer = paths.iter().map(|(_, mtu)| *mtu).min();
+        self.devices = paths.into_iter().map(|(index, _)| index).collect();
         self.known = Some((question, answer));
         Ok(answer)
     }
@@ -74,9 +78,9 @@ fn leads_out(link: &RawLink) -> bool {
     !link.loopback && link.kind != "dummy"
 }
 
-/// Returns the MTU of the route to one address; `None` without a route, and for addresses of this
-/// host.
-fn lookup(socket: &mut Socket, links: &[RawLink], from: IpAddr, to: IpAddr) -> Option<u32> {
+/// Returns the device and the MTU of the route to one address; `None` without a route, and for
+/// addresses of this host.
+fn lookup(socket: &mut Socket, links: &[RawLink], from: IpAddr, to: IpAddr) -> Option<(u32, u32)> {
     let bits = if to.is_ipv4() { 32 } else { 128 };
     let path = RouteMessageBuilder::<IpAddr>::new().destination_prefix(to, bits).ok()?;
     let question = Message::request(&GetRoute(path.source_prefix(from, bits).ok()?.build()), 0);
@@ -89,7 +93,7 @@ fn lookup(socket: &mut Socket, links: &[RawLink], from: IpAddr, to: IpAddr) -> O
     asked.ok()?;
     let (index, own) = found?;
     let link = links.iter().find(|link| link.index == index).filter(|link| leads_out(link))?;
-    Some(own.unwrap_or(u32::MAX).min(link.mtu))
+    Some((index, own.unwrap_or(u32::MAX).min(link.mtu)))
 }
 
 /// Returns the link of a route, and the MTU set by an administrator. An MTU learned by path

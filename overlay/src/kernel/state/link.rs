@@ -17,6 +17,8 @@ pub struct Link {
     pub mac: Option<Mac>,
     /// MTU in bytes; 0 where it does not matter (loopback).
     pub mtu: u32,
+    /// Largest packet before segmentation, in bytes; 0 where it does not matter.
+    pub gso_max: u32,
     /// Bridge that it is a port of.
     pub master: Option<String>,
     pub port: Option<PortFlags>,
@@ -28,7 +30,7 @@ impl Link {
     /// Returns a device of this kind that is down and not configured.
     pub fn bare(kind: LinkKind) -> Self {
         let (alias, mac, mtu) = (String::new(), None, 0);
-        Self { kind, alias, mac, mtu, master: None, port: None, up: false }
+        Self { kind, alias, mac, mtu, gso_max: 0, master: None, port: None, up: false }
     }
 
     /// Returns a device that is up, is no port, and has a MAC of the kernel's choice.
@@ -169,6 +171,9 @@ impl ObjectKind<'_> for (&String, &Link) {
         if link.mtu != 0 {
             write!(f, " mtu {}", link.mtu)?;
         }
+        if link.gso_max != 0 {
+            write!(f, " gso_max_size {0} gso_ipv4_max_size {0}", link.gso_max)?;
+        }
         if let Some(master) = &link.master {
             write!(f, " master {master}")?;
         }
@@ -189,9 +194,10 @@ impl ObjectKind<'_> for (&String, &Link) {
             ..port
         };
         let mtu = if wanted.mtu == 0 { observed.mtu } else { wanted.mtu };
+        let gso_max = if wanted.gso_max == 0 { observed.gso_max } else { wanted.gso_max };
         // A MAC that was not requested is the kernel's choice, or the parent's.
         let mac = wanted.mac.or(observed.mac);
-        Link { port: wanted.port.map(known), mtu, mac, ..wanted.clone() } == *observed
+        Link { port: wanted.port.map(known), mtu, gso_max, mac, ..wanted.clone() } == *observed
     }
 
     /// Setting the same MAC again would remove all neighbours of the link (`neigh_changeaddr`).

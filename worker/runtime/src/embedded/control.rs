@@ -1,9 +1,8 @@
-//! Pausing, changing and measuring of containers.
+//! Pausing and changing of containers.
 
 use std::collections::BTreeSet;
 
 use weft_model::spec::ContainerSpec;
-use weft_proto::v1::ContainerStats;
 
 use super::{Embedded, suspend::thaw};
 use crate::cgroup::{self, Parents};
@@ -82,11 +81,6 @@ impl Embedded {
     /// Returns the host's IDs of a container's processes.
     pub fn processes(&self, id: &ContainerId) -> Result<BTreeSet<i32>, Error> {
         Ok(self.kept_running(id)?.applied.processes())
-    }
-
-    /// Returns the counters of a container's cgroups; 0 unless it runs.
-    pub fn counters(&self, id: &ContainerId) -> ContainerStats {
-        self.kept_running(id).map(|kept| kept.applied.counters()).unwrap_or_default()
     }
 
     pub(super) fn kept_running(&self, id: &ContainerId) -> Result<StoredContainer, Error> {

@@ -1,11 +1,11 @@
 //! Resource use of containers.
 
-use std::{collections::BTreeMap, fs, time::SystemTime};
+use std::time::SystemTime;
 
 use nix::unistd::{SysconfVar, sysconf};
 use tonic::Status;
-use weft_proto::v1::{ContainerStats, InterfaceStats};
-use weft_worker_runtime::{Embedded, Found, NetNamespace};
+use weft_proto::v1::ContainerStats;
+use weft_worker_runtime::{Embedded, Found};
 
 use crate::api::Sources;
 use crate::api::find::{Candidate, find};
@@ -40,47 +40,13 @@ pub(super) fn measure(runtime: &Embedded, chosen: Vec<Chosen>) -> Vec<ContainerS
         sysconf(SysconfVar::_NPROCESSORS_ONLN).ok().flatten().map_or(1, |count| count as u32);
     let measure = |(id, name, found): Chosen| {
         let mut stats = ContainerStats::default();
-        if let Some(Found { id, config: Some(config), status, .. }) = found
-            && let Some(pid) = status.pid
-        {
-            stats = runtime.counters(&id);
+        if let Some(counters) = found.and_then(|found| runtime.counters(&found.id)) {
+            stats = counters;
             if !(1..memory).contains(&stats.memory_limit) {
                 stats.memory_limit = memory;
-            }
-            if config.network != NetNamespace::Host {
-                stats.networks = interfaces(pid);
             }
         }
         ContainerStats { id, name, online_cpus, time: Some(SystemTime::now().into()), ..stats }
     };
     chosen.into_iter().map(measure).collect()
-}
-
-/// Reads the counters in the format of proc_net(5).
-fn interfaces(pid: i32) -> BTreeMap<String, InterfaceStats> {
-    let interface = |line: &str| {
-        let (name, numbers) =
-            line.trim_start().split_once(':').filter(|(name, _)| *name != "lo")?;
-        let numbers: Vec<u64> = numbers.split_whitespace().filter_map(|n| n.parse().ok()).collect();
-        let [rx_bytes, rx_packets, rx_errors, rx_dropped] = *numbers.first_chunk()?;
-        let [tx_bytes, tx_packets, tx_errors, tx_dropped] = *numbers.get(8..)?.first_chunk()?;
-        Some((
-            name.to_owned(),
-            InterfaceStats {
-                rx_bytes,
-                rx_packets,
-                rx_errors,
-                rx_dropped,
-                tx_bytes,
-                tx_packets,
-                tx_errors,
-                tx_dropped,
-            },
-        ))
-    };
-    fs::read_to_string(format!("/proc/{pid}/net/dev"))
-        .unwrap_or_default()
-        .lines()
-        .filter_map(interface)
-        .collect()
 }

@@ -104,6 +104,11 @@ pub(crate) fn configure(index: u32, link: &Link, master: u32) -> Vec<Message> {
         if link.mtu != 0 {
             first = first.mtu(link.mtu);
         }
+        if link.gso_max != 0 {
+            first = first
+                .append_extra_attribute(LinkAttribute::GsoMaxSize(link.gso_max))
+                .append_extra_attribute(LinkAttribute::GsoIpv4MaxSize(link.gso_max));
+        }
         // Below IPv6's smallest MTU, or without IPv6 in the kernel, a link has no IPv6 settings.
         if link.mtu >= mtu::MINIMUM && sysctl::has_ipv6() {
             // No link-local address: all nodes share the gateway's MAC, so a bridge must not send
