@@ -1,6 +1,7 @@
 //! Routes to nginx, with certificates from the lab's own authority.
 
 mod certificates;
+mod grpc;
 mod load;
 mod nodes;
 
