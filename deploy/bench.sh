@@ -2,7 +2,7 @@
 # Runs the benchmarks and writes the results to docs/reference/benchmarks.md.
 #
 #   FIGURES="flow names"   only these, of: flow create names memory outage run bridge publish connections crowd
-#                          anywhere copies moves million first-answer
+#                          anywhere copies moves million first-answer big-tcp failover stack
 #                          encrypted engine writes workers images send edge balancing propagation faults labs
 #   PEER=0                 without Docker and the other programs for comparison; does not change the page
 set -euo pipefail
@@ -61,7 +61,17 @@ if [ "${PEER:-1}" != 0 ] && wanted edge && [ ! -d target/peers/proxies ]; then
   }
   micromamba create -q -y -p "$PWD/target/peers/proxies" -c conda-forge 'caddy=2.11' 'traefik=3.7'
 fi
+if [ "${PEER:-1}" != 0 ] && [ ! -d target/peers/docker ]; then
+  # Its runc needs a newer C library, so the engine uses that of this host.
+  echo "downloading: Docker of Debian unstable"
+  deploy/unpack.sh sid target/peers/docker docker.io docker-cli containerd
+fi
+for figure in writes workers stack encrypted big-tcp; do
+  if [ "${PEER:-1}" != 0 ] && wanted $figure; then deploy/release.sh 0.2.0 release >/dev/null; fi
+done
 
+# A manager has a connection for each simulated worker.
+ulimit -n "$(ulimit -Hn)"
 cargo build --release -p weft --bins --examples
 # The benchmark program itself does not need optimisation; the debug profile shares its build with the tests.
 cargo bench --profile dev -p weft-tests --bench figures -- "${figures[@]}" </dev/null

@@ -3,19 +3,19 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-version=${1:?usage: release.sh VERSION}
+version=${1:?usage: release.sh VERSION [release]}
 case $version in
   0.1.0) commit=6a1a018 ;;
   0.2.0) commit=1ca916d6 ;;
   *) echo "error: unknown release $version" >&2; exit 1 ;;
 esac
 home=${CARGO_TARGET_DIR:-$PWD/target}/releases
-program=$home/$version/weft
+program=$home/$version/${2:+release/}weft
 if [ ! -x "$program" ]; then
   source=$(mktemp -d)
   trap 'rm -rf "$source"' EXIT
   git archive "$commit" | tar -x -C "$source"
-  (cd "$source" && CARGO_TARGET_DIR=$home/build cargo build --quiet -p weft) >&2
-  install -D "$home/build/debug/weft" "$program"
+  (cd "$source" && CARGO_TARGET_DIR=$home/build cargo build --quiet -p weft --profile "${2:-dev}") >&2
+  install -D "$home/build/${2:-debug}/weft" "$program"
 fi
 echo "$program"

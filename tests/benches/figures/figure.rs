@@ -4,10 +4,13 @@ use weft_tests::Lab;
 
 use crate::{
     cluster::Cluster,
+    image,
     ours::Ours,
     report::{Page, PageMode},
     swarm::Swarm,
 };
+
+pub const PREVIOUS: &str = "0.2.0";
 
 pub struct Bench {
     pub page: Page,
@@ -24,12 +27,18 @@ impl Bench {
 
     /// Creates a Weft cluster. The first hosts are its managers.
     pub fn ours(&self, name: &str, managers: usize, workers: usize) -> Box<dyn Cluster> {
-        Box::new(Ours::new(name, managers, workers))
+        self.ours_in(Lab::new(name, managers + workers), managers)
     }
 
     /// Creates a Weft cluster on the hosts of a lab, on which nothing runs yet.
     pub fn ours_in(&self, lab: Lab, managers: usize) -> Box<dyn Cluster> {
-        Box::new(Ours::joined(lab, managers))
+        Box::new(Ours::joined(image::release(), lab, managers))
+    }
+
+    /// Creates a cluster of the previous release, unless peers are excluded.
+    pub fn previous(&self, lab: Lab, managers: usize) -> Option<Box<dyn Cluster>> {
+        let program = image::built().with_file_name("releases").join(PREVIOUS).join("release/weft");
+        self.with_peer.then(|| Box::new(Ours::joined(program, lab, managers)) as Box<dyn Cluster>)
     }
 
     pub fn with_peer(&self) -> bool {

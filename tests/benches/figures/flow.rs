@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 
 use crate::{
     cluster::Cluster,
-    encrypted::load,
-    figure::Bench,
+    encrypted::{load, wire},
+    figure::{Bench, PREVIOUS},
     manual_overlay::ManualOverlay,
     report::Row,
     stream::{self, Stream},
@@ -36,6 +36,27 @@ pub fn run(bench: &Bench) {
         ],
         &[format!("{}; load {load:.2} at the start.", stream::method())],
     );
+}
+
+/// Measures the flow between hosts whose cards have BIG TCP.
+pub fn big_tcp(bench: &Bench) {
+    let lab = || {
+        let lab = wire::lab("bench-big-tcp");
+        lab.hosts().for_each(|host| host.set_gso_max(196_608));
+        lab
+    };
+    let (ours, previous) = (bench.ours_in(lab(), 1), bench.previous(lab(), 1));
+    let [server, client] = [1, 2].map(|host| ours.lab().host(host).holder());
+    let link = Stream::open(client, ([10, 99, 0, 1], PORT).into(), server, PORT);
+    let mut paths = vec![prepare(&*ours, 0), link];
+    paths.extend(previous.as_deref().map(|previous| prepare(previous, 0)));
+    let mut found = stream::compare(&Vec::from_iter(&paths));
+    found.resize_with(3, Default::default);
+    let rows = [
+        Row::ratio("against the hosts' own link", "Gbit/s", &found[0], &found[1]),
+        Row::ratio(&format!("against {PREVIOUS}"), "Gbit/s", &found[0], &found[2]),
+    ];
+    bench.page.put("big-tcp", "other path", &rows, &[format!("{}.", stream::method())]);
 }
 
 /// Creates the network `flowNUMBER`, and connects a container on n2 to one on n1.

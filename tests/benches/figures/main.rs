@@ -34,6 +34,7 @@ mod report;
 mod run;
 mod send;
 mod services;
+mod stack;
 mod stats;
 mod stream;
 mod swarm;
@@ -42,8 +43,9 @@ mod volumes;
 use std::process::ExitCode;
 
 /// All figures by name.
-const FIGURES: [(&str, fn(&figure::Bench)); 26] = [
+const FIGURES: [(&str, fn(&figure::Bench)); 29] = [
     ("flow", flow::run),
+    ("big-tcp", flow::big_tcp),
     ("balancing", services::balancing),
     ("propagation", services::propagation),
     ("create", create::run),
@@ -53,6 +55,8 @@ const FIGURES: [(&str, fn(&figure::Bench)); 26] = [
     ("outage", outage::run),
     ("writes", managers::writes),
     ("workers", managers::workers),
+    ("failover", managers::failover),
+    ("stack", stack::run),
     ("run", run::run),
     ("images", images::run),
     ("copies", volumes::copies),

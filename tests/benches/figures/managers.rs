@@ -1,4 +1,4 @@
-//! Writes per second beside etcd, and one manager with a thousand workers. The load comes from
+//! Writes per second beside etcd and Swarm, and managers with thousands of workers. The load comes from
 //! `weft/benches/load`.
 
 use std::{
@@ -9,7 +9,12 @@ use std::{
 use weft_tests::{Host, Lab, eventually};
 
 use crate::{
-    cluster::PATIENCE, figure::Bench, image, memory::megabytes, report::Row, stats::Sample,
+    cluster::{Cluster, PATIENCE, home},
+    figure::{Bench, PREVIOUS},
+    image,
+    memory::megabytes,
+    report::Row,
+    stats::Sample,
 };
 
 const RUNS: usize = 3;
@@ -17,41 +22,100 @@ const ETCD: &str = "http://127.0.0.1:2379";
 
 pub fn writes(bench: &Bench) {
     let cluster = bench.ours("bench-writes", 3, 0);
-    let lab = cluster.lab();
-    let etcd = bench.with_peer().then(|| Etcd::start(lab));
+    let previous = bench.previous(Lab::new("bench-writes-previous", 3), 3);
+    let swarm = bench.peer("bench-writes-peer", 3, 0);
+    let etcd = bench.with_peer().then(|| Etcd::start(cluster.lab()));
     let rows = ["1", "64", "256"].map(|clients| {
-        let [mut ours, mut peer] = [(); 2].map(|()| Sample::default());
+        let rate = |host, kind, address: &str| load(host, &[kind, address, clients])["writes"];
+        let mut samples = [(); 4].map(|()| Sample::default());
         for _ in 0..RUNS {
-            ours.add(load(lab.host(1), &["weft", &socket(lab.host(1)), clients])["writes"]);
-            if etcd.is_some() {
-                peer.add(load(Etcd::leader(lab), &["etcd", ETCD, clients])["writes"]);
+            for (at, weft) in [&cluster].into_iter().chain(&previous).enumerate() {
+                samples[at].add(rate(weft.lab().host(1), "weft", &socket(weft.lab().host(1))));
+            }
+            if let (Some(_), Some(swarm)) = (&etcd, &swarm) {
+                samples[2].add(rate(Etcd::leader(cluster.lab()), "etcd", ETCD));
+                let socket = home(swarm.lab(), swarm.lab().host(1)).join("sock");
+                samples[3].add(rate(swarm.lab().host(1), "swarm", &socket.display().to_string()));
             }
         }
-        Row::ratio(&format!("clients: {clients}"), "writes/s", &ours, &peer)
+        let ratios = [2, 3].map(|peer| samples[0].ratio_to(&samples[peer]));
+        let cells = samples.iter().chain(&ratios).map(|sample| sample.show(""));
+        Vec::from_iter([clients.to_owned()].into_iter().chain(cells))
     });
-    bench.page.put("writes", "etcd", &rows, &[format!("{RUNS} runs of 2 s, in turns.")]);
+    let head = ["clients", "Weft", PREVIOUS, "etcd", "Swarm", "ratio to etcd", "ratio to Swarm"];
+    let note = format!("Writes per second; {RUNS} runs of 2 s, in turns.");
+    bench.page.put_table("writes", &head, &rows, &[note]);
 }
 
 pub fn workers(bench: &Bench) {
-    let cluster = bench.ours("bench-workers", 1, 0);
-    let (host, pid) = (cluster.lab().host(1), cluster.daemons(1)[0]);
-    cluster.cli(1, &["node", "update", "--availability", "drain", "self"]).ok();
-    let token = cluster.cli(1, &["cluster", "join-token", "-q", "worker"]).ok();
-    host.sh("ip route add local 198.18.0.0/16 dev lo").ok();
-    let values = load(host, &["workers", &socket(host), &token, &pid.to_string()]);
-    let memory = megabytes(pid, "status", "VmHWM:").expect("the manager runs");
+    let measure = |cluster: Box<dyn Cluster>| {
+        let (host, pid) = (cluster.lab().host(1), cluster.daemons(1)[0]);
+        let token = prepare(&*cluster);
+        host.sh("ip route add local 198.18.0.0/16 dev lo").ok();
+        let mut values = load(host, &["workers", &socket(host), &token, &pid.to_string()]);
+        values.extend(megabytes(pid, "status", "VmHWM:").map(|peak| ("memory".to_owned(), peak)));
+        values
+    };
+    let ours = measure(bench.ours("bench-workers", 1, 0));
+    let previous = bench.previous(Lab::new("bench-workers", 1), 1).map(measure).unwrap_or_default();
     let rows = [
-        ("1,000 workers join", "s", values["join"]),
-        ("200 services are created and their 20,000 tasks assigned", "s", values["fill"]),
-        ("one more task runs and all nodes of its network know it, p99", "s", values["change"]),
-        ("1,000 more tasks are assigned", "s", values["assign"]),
-        ("processor use 5 s later", "% of a core", values["idle"]),
-        ("processor time for all of this", "s", values["cpu"]),
-        ("peak memory", "MB", memory),
+        ("1,000 workers join", "s", "join"),
+        ("200 services are created and their 20,000 tasks assigned", "s", "fill"),
+        ("one more task runs and all nodes of its network know it, p99", "s", "change"),
+        ("1,000 more tasks are assigned", "s", "assign"),
+        ("processor time for all of this", "s", "cpu"),
+        ("processor use in 30 idle seconds", "% of a core", "idle"),
+        ("peak memory", "MB", "memory"),
     ];
-    let rows =
-        rows.map(|(what, unit, value)| [what.to_owned(), Sample::from_iter([value]).show(unit)]);
-    bench.page.put_table("workers", &["", "Weft"], &rows, &[]);
+    let rows = rows.map(|(what, unit, key)| {
+        let [ours, previous] = [&ours, &previous].map(|it| Sample::from_iter(it.get(key).copied()));
+        Row::ratio(what, unit, &ours, &previous)
+    });
+    bench.page.put("workers", PREVIOUS, &rows, &[]);
+}
+
+pub fn failover(bench: &Bench) {
+    let cluster = bench.ours("bench-failover", 3, 0);
+    let (lab, token) = (cluster.lab(), prepare(&*cluster));
+    let fleet = &lab.more_hosts(4, 1)[0];
+    // A manager limits the handshakes from one address.
+    fleet.sh("nft 'add table ip fleet; add chain ip fleet out { type nat hook postrouting priority 100; }; \
+              add rule ip fleet out snat to numgen inc mod 5000 offset 0xc6120001'").ok();
+    for host in lab.hosts() {
+        host.sh(&format!("ip route add 198.18.0.0/16 via {}", fleet.ip())).ok();
+    }
+    cluster
+        .cli(1, &["node", "inspect", "-f", "{{.ManagerStatus.Leader}}", "self"])
+        .is("true")
+        .expect("n1 leads");
+    let leader = cluster.daemons(1)[0].to_string();
+    let values = load(fleet, &["failover", &socket(lab.host(2)), &token, &leader, "5000"]);
+    let peaks = [2, 3].map(|host| megabytes(cluster.daemons(host)[0], "status", "VmHWM:"));
+    let show = |value, unit| Sample::from_iter([value]).show(unit);
+    let rows = [
+        ("5,000 workers join", show(values["join"], "s")),
+        ("the leader is killed, until all have a session again", show(values["back"], "s")),
+        ("workers that counted as silent or down", values["doubted"].to_string()),
+        ("tasks that were stopped or created, of 5,000", values["moved"].to_string()),
+        (
+            "peak memory of a remaining manager",
+            show(peaks.into_iter().flatten().fold(0.0, f64::max), "MB"),
+        ),
+    ];
+    bench.page.put_table(
+        "failover",
+        &["", "Weft"],
+        &rows.map(|(what, it)| [what.to_owned(), it]),
+        &[],
+    );
+}
+
+/// Keeps tasks off the managers, and returns the token for workers.
+fn prepare(cluster: &dyn Cluster) -> String {
+    for host in cluster.lab().hosts() {
+        cluster.cli(1, &["node", "update", "--availability", "drain", &host.name()]).ok();
+    }
+    cluster.cli(1, &["cluster", "join-token", "-q", "worker"]).ok()
 }
 
 pub fn socket(host: &Host) -> String {
@@ -61,7 +125,7 @@ pub fn socket(host: &Host) -> String {
 /// Runs the load generator and returns its measurements.
 pub fn load(host: &Host, args: &[&str]) -> BTreeMap<String, f64> {
     let program = image::release().with_file_name("examples").join("load").display().to_string();
-    let argv = [&["prlimit", "--nofile=4096", &program], args].concat();
+    let argv = [&[program.as_str()], args].concat();
     let output = host.command(&argv).stderr(Stdio::inherit()).output().expect("the program runs");
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "the load generator failed after: {text}");

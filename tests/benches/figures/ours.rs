@@ -1,6 +1,6 @@
 //! Weft cluster as users install it: the release build with the default log level.
 
-use std::{cell::RefCell, collections::BTreeMap, process::Child};
+use std::{cell::RefCell, collections::BTreeMap, path::PathBuf, process::Child};
 
 use weft_tests::{Lab, eventually};
 
@@ -13,17 +13,13 @@ use crate::{
 pub struct Ours {
     daemons: RefCell<BTreeMap<usize, Child>>,
     lab: Lab,
+    program: PathBuf,
 }
 
 impl Ours {
-    /// Creates a cluster. Hosts 1 to `managers` are managers, the others workers.
-    pub fn new(name: &str, managers: usize, workers: usize) -> Self {
-        Self::joined(Lab::new(name, managers + workers), managers)
-    }
-
-    /// Creates a cluster on the hosts of a lab, on which nothing runs yet.
-    pub fn joined(lab: Lab, managers: usize) -> Self {
-        let ours = Self::daemons_in(lab);
+    /// Creates a cluster on the hosts of a lab, on which nothing runs yet. The first are its managers.
+    pub fn joined(program: PathBuf, lab: Lab, managers: usize) -> Self {
+        let ours = Self::daemons_in(program, lab);
         ours.join(managers);
         ours
     }
@@ -43,13 +39,13 @@ impl Ours {
 
     /// Starts a daemon on each host, without a cluster.
     pub fn started(name: &str, hosts: usize) -> Self {
-        Self::daemons_in(Lab::new(name, hosts))
+        Self::daemons_in(image::release(), Lab::new(name, hosts))
     }
 
-    fn daemons_in(lab: Lab) -> Self {
+    fn daemons_in(program: PathBuf, lab: Lab) -> Self {
         image::make(&lab);
         let hosts = lab.hosts().count();
-        let ours = Self { daemons: RefCell::default(), lab };
+        let ours = Self { daemons: RefCell::default(), lab, program };
         for host in 1..=hosts {
             let child = ours.daemon(host);
             ours.daemons.borrow_mut().insert(host, child);
@@ -70,7 +66,7 @@ impl Ours {
 
     fn daemon(&self, number: usize) -> Child {
         let host = self.lab.host(number);
-        let [program, state, run] = [image::release(), host.state_dir(), host.run_dir()]
+        let [program, state, run] = [self.program.clone(), host.state_dir(), host.run_dir()]
             .map(|path| path.display().to_string());
         let name = host.name();
         let argv = [
@@ -94,7 +90,7 @@ impl Cluster for Ours {
 
     fn cli_prefix(&self, _host: usize) -> Vec<String> {
         // The lab selects the daemon with an environment variable.
-        vec![image::release().display().to_string()]
+        vec![self.program.display().to_string()]
     }
 
     fn image(&self) -> String {

@@ -1,4 +1,4 @@
-//! Docker Swarm as the peer: an engine of the distribution's `docker.io` on each host of a lab.
+//! Docker Swarm as the peer: an engine of Debian unstable's `docker.io` on each host of a lab.
 //!
 //! Services are reached by the addresses of their tasks, because virtual addresses need IPVS, which
 //! the kernel may lack. Images are not looked up, because there is no registry.
@@ -18,9 +18,6 @@ use crate::{
     image,
 };
 
-/// Command line of the same package as the engine, whatever PATH has.
-const DOCKER: &str = "/usr/bin/docker";
-const DOCKERD: &str = "/usr/sbin/dockerd";
 /// Image name with an unreachable registry, so that nothing is ever pulled.
 const IMAGE: &str = "127.0.0.1:1/bench:1";
 /// Mount point of the cgroup hierarchies.
@@ -86,8 +83,12 @@ impl Swarm {
         let [data, exec, pid] =
             ["data", "exec", "pid"].map(|name| dir.join(name).display().to_string());
         let (socket, parent) = (self.socket(number), format!("/{}", self.parents.name(number)));
+        let (programs, inherited) = (programs(), std::env::var("PATH").unwrap_or_default());
+        let path = format!("PATH={programs}/sbin:{programs}/bin:{inherited}");
         let argv = [
-            DOCKERD,
+            "env",
+            &path,
+            "dockerd",
             "--data-root",
             &data,
             "--exec-root",
@@ -130,7 +131,7 @@ impl Cluster for Swarm {
     }
 
     fn cli_prefix(&self, host: usize) -> Vec<String> {
-        vec![DOCKER.to_owned(), "-H".to_owned(), self.socket(host)]
+        vec![format!("{}/bin/docker", programs()), "-H".to_owned(), self.socket(host)]
     }
 
     fn image(&self) -> String {
@@ -161,6 +162,13 @@ impl Cluster for Swarm {
     fn shims(&self) -> Vec<i32> {
         processes(&self.lab, "containerd-shim-runc-v2", "")
     }
+}
+
+/// Returns the place to which `deploy/bench.sh` unpacks the engine, its client and containerd.
+fn programs() -> String {
+    let path = image::built().with_file_name("peers").join("docker/usr");
+    assert!(path.exists(), "{} is missing: use `make bench`", path.display());
+    path.display().to_string()
 }
 
 /// Parent cgroups of the engines, which the engines do not remove.

@@ -1,30 +1,37 @@
-//! A thousand workers with 20 tasks each.
+//! Thousands of workers.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs,
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 
 use anyhow::{Context as _, Result, ensure};
 use futures::{StreamExt as _, TryStreamExt as _};
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
 use tokio::{
     sync::mpsc::{self, UnboundedReceiver},
-    time::{sleep, timeout},
+    time::{sleep, timeout, timeout_at},
 };
 use weft_client::Client;
+use weft_model::spec::NodeSpec;
 use weft_proto::v1;
 
 use super::{
     create, service, update,
-    worker::{self, Received},
+    worker::{Cluster, Received, Worker},
 };
 
 const WORKERS: u32 = 1_000;
 /// Each service has a network of its own.
 const SERVICES: u32 = 200;
 const REPLICAS: u32 = 100;
-const CHANGES: u32 = 10;
+const CHANGES: u32 = 5;
+/// Seconds for which the idle manager is measured, which include one full run of its controllers.
+const IDLE: u32 = 30;
 const PARALLEL_JOINS: usize = 32;
 /// Time without an update after which a change counts as complete.
 const QUIET: Duration = Duration::from_millis(2500);
@@ -34,7 +41,8 @@ type Log = UnboundedReceiver<Received>;
 
 pub async fn run(client: &Client, token: &str, pid: &str) -> Result<()> {
     let start = Instant::now();
-    let mut log = join(client, token).await?;
+    let mut log = join(client, token, WORKERS).await?;
+    connected(&mut log, WORKERS).await?;
     println!("join {}", start.elapsed().as_secs_f64());
     let spec =
         |number, replicas| service(format!("s{number}"), replicas, Some(format!("n{number}")));
@@ -67,25 +75,62 @@ pub async fn run(client: &Client, token: &str, pid: &str) -> Result<()> {
     println!("assign {}", assigned_after(&settled(&mut log, WORKERS).await?, start));
     sleep(Duration::from_secs(5) - QUIET).await;
     let before = cpu_ticks(pid)?;
-    sleep(Duration::from_secs(2)).await;
-    println!("idle {}", (cpu_ticks(pid)? - before) / 2.0);
+    sleep(Duration::from_secs(IDLE.into())).await;
+    println!("idle {}", (cpu_ticks(pid)? - before) / f64::from(IDLE));
     println!("cpu {}", before / 100.0);
     let nodes = client.nodes().list(v1::ListNodesRequest::default()).await?.into_inner().nodes;
     ensure!(nodes.iter().all(|node| node.state() == v1::NodeState::Ready), "a worker is not ready");
     Ok(())
 }
 
-async fn join(client: &Client, token: &str) -> Result<Log> {
-    let cluster = client.cluster().inspect(v1::InspectClusterRequest::default()).await?;
-    let root = cluster.into_inner().cluster.unwrap_or_default().root_certificate;
+/// Gives each worker a task, and kills the leader. `client` is that of another manager.
+pub async fn failover(client: &Client, token: &str, leader: i32, workers: u32) -> Result<()> {
+    let start = Instant::now();
+    let mut log = join(client, token, workers).await?;
+    connected(&mut log, workers).await?;
+    println!("join {}", start.elapsed().as_secs_f64());
+    create(client, service("wide".into(), workers, None)).await?;
+    settled(&mut log, workers).await?;
+    let tasks = async || {
+        let tasks = client.tasks().list(v1::ListTasksRequest::default()).await?.into_inner().tasks;
+        anyhow::Ok(BTreeSet::from_iter(tasks.into_iter().map(|it| (it.id, it.desired_state))))
+    };
+    let (before, start, killed) = (tasks().await?, Instant::now(), SystemTime::now());
+    kill(Pid::from_raw(leader), Signal::SIGKILL)?;
+    connected(&mut log, workers).await?;
+    println!("back {}", start.elapsed().as_secs_f64());
+    sleep(NodeSpec::DOWN_AFTER * 2).await;
+    println!("moved {}", tasks().await?.difference(&before).count());
+    let nodes = client.nodes().list(v1::ListNodesRequest::default()).await?.into_inner().nodes;
+    let changes = nodes.iter().filter(|it| it.manager.is_none()).filter_map(|it| it.state_since);
+    println!(
+        "doubted {}",
+        changes.flat_map(SystemTime::try_from).filter(|at| *at > killed).count()
+    );
+    Ok(())
+}
+
+/// Waits until each worker has begun a session.
+async fn connected(log: &mut Log, workers: u32) -> Result<()> {
+    let (mut missing, deadline) = (BTreeSet::from_iter(0..workers), Instant::now() + PATIENCE);
+    while !missing.is_empty() {
+        let next = timeout_at(deadline.into(), log.recv()).await.ok().flatten();
+        let next = next.with_context(|| format!("{} workers have no session", missing.len()))?;
+        if next.is_first {
+            missing.remove(&next.worker);
+        }
+    }
+    Ok(())
+}
+
+async fn join(client: &Client, token: &str, workers: u32) -> Result<Log> {
     let (sender, log) = mpsc::unbounded_channel();
+    let cluster = Cluster::of(client, token, sender).await?;
     let start = async |number| {
-        let session =
-            worker::serve(number, worker::join(number, token, &root).await?, sender.clone());
-        tokio::spawn(async move { eprintln!("worker {number} ended: {:?}", session.await) });
+        tokio::spawn(Worker::join(number, cluster.clone()).await?.run());
         anyhow::Ok(())
     };
-    futures::stream::iter(0..WORKERS)
+    futures::stream::iter(0..workers)
         .map(start)
         .buffer_unordered(PARALLEL_JOINS)
         .try_collect::<()>()

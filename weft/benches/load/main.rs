@@ -4,10 +4,13 @@
 //! ```text
 //! load weft SOCKET CLIENTS              writes per second
 //! load etcd URL CLIENTS                 the same for etcd
+//! load swarm SOCKET CLIENTS             the same for a Docker engine
+//! load failover SOCKET TOKEN PID COUNT  workers whose leader, PID, is killed
 //! load workers SOCKET TOKEN PID         a thousand workers; PID is the manager's
 //! load services SOCKET NETWORK FROM TO  creates services without tasks
 //! ```
 
+mod engine;
 mod fleet;
 mod worker;
 mod writes;
@@ -27,6 +30,11 @@ async fn main() -> Result<()> {
             writes::weft(&Client::local(socket.as_ref()), clients.parse()?).await
         }
         ["etcd", url, clients] => writes::etcd(url, clients.parse()?).await,
+        ["swarm", socket, clients] => writes::swarm(socket, clients.parse()?).await,
+        ["failover", socket, token, pid, count] => {
+            fleet::failover(&Client::local(socket.as_ref()), token, pid.parse()?, count.parse()?)
+                .await
+        }
         ["workers", socket, token, pid] => {
             fleet::run(&Client::local(socket.as_ref()), token, pid).await
         }

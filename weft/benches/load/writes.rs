@@ -8,6 +8,8 @@ use tonic::{Request, client::Grpc, transport::Channel};
 use weft_client::Client;
 use weft_proto::v1;
 
+use super::engine::Engine;
+
 const DURATION: Duration = Duration::from_secs(2);
 /// About the size of the log entry of a service update.
 const VALUE_BYTES: usize = 700;
@@ -25,6 +27,36 @@ pub async fn weft(client: &Client, clients: usize) -> Result<()> {
             .services()
             .remove(v1::RemoveServiceRequest { service, ..Default::default() })
             .await?;
+    }
+    Ok(())
+}
+
+/// An update needs the version of the service, which the answer to the last one lacks.
+pub async fn swarm(socket: &str, clients: usize) -> Result<()> {
+    let spec = |number: usize, round: String| {
+        let spec = serde_json::json!({
+            "Name": format!("s{number}"),
+            "Labels": {"round": round},
+            "Mode": {"Replicated": {"Replicas": 0}},
+            "TaskTemplate": {"ContainerSpec": {"Image": "127.0.0.1:1/none"}},
+        });
+        spec.to_string()
+    };
+    let mut all = Vec::new();
+    for number in 0..clients {
+        let engine = Engine::connect(socket).await?;
+        let created = engine.call("POST", "/services/create", spec(number, String::new())).await?;
+        all.push((engine, format!("/services/{}", created["ID"].as_str().unwrap_or_default())));
+    }
+    measure(clients, async |number, round| {
+        let (engine, path) = &all[number];
+        let service = engine.call("GET", path, String::new()).await?;
+        let path = format!("{path}/update?version={}", service["Version"]["Index"]);
+        engine.call("POST", &path, spec(number, round.to_string())).await.map(drop)
+    })
+    .await?;
+    for (engine, path) in all {
+        engine.call("DELETE", &path, String::new()).await?;
     }
     Ok(())
 }
