@@ -105,7 +105,9 @@ impl Incremental {
 
 /// Returns the services that differ or whose tasks do; `None` if the change concerns all services.
 fn changed_services(old: &State, new: &State) -> Option<BTreeSet<ServiceId>> {
-    if old.cluster() != new.cluster()
+    let ingress = |state: &State| Vec::from_iter(state.ingress_networks().map(|it| it.id));
+    if !old.has_same_cluster(new)
+        || ingress(old) != ingress(new)
         || !old.changed_nodes(new).is_empty()
         || !old.has_same_volumes(new)
     {

@@ -61,6 +61,18 @@ fn a_service_is_not_checked_again_while_only_others_change() {
 }
 
 #[test]
+fn a_new_network_concerns_no_service_and_no_node() {
+    use weft_model::{NetworkId, object::Subnet, spec::NetworkSpec};
+    let mut world = World::running(2, 2, |_| {});
+    let before = world.state.clone();
+    let (id, spec) = (NetworkId::from_bytes([8; 32]), NetworkSpec::overlay("new"));
+    let subnets = vec![Subnet::of("10.1.0.0/24".parse().unwrap(), &Default::default())];
+    world.apply(Command::CreateNetwork { id, spec, vni: Some(65_537), subnets });
+    assert_eq!(super::changed_services(&before, &world.state), Some([].into()));
+    assert!(!before.nodes().any(|node| before.concerned(&world.state).includes(node.id)));
+}
+
+#[test]
 fn a_full_subnet_explains_the_pending_task() {
     let mut world = World::new(2, "10.0.0.0/29");
     world.web(5, |_| {});

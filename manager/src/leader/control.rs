@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use tokio::time::Instant;
 use tracing::warn;
 use weft_manager_controller as controller;
 use weft_model::{Command, Proposal, Time};
@@ -19,7 +20,9 @@ pub(super) async fn run(core: Arc<Core>) {
         changes.mark_unchanged();
         // API calls allocate addresses, too. They are held up only if there is something to write.
         let mut deciding = core.deciding.try_write().ok();
+        let began = Instant::now();
         let (mut now, mut commands) = planner.plan(&core);
+        let cost = began.elapsed();
         if deciding.is_none() && !commands.is_empty() {
             deciding = Some(core.deciding.write().await);
             (now, commands) = planner.plan(&core);
@@ -29,6 +32,7 @@ pub(super) async fn run(core: Arc<Core>) {
         if !written {
             super::flush_proposals(&core).await;
         }
+        let ended = Instant::now();
         let wait = planner.due.since(core.clock.now()).min(RESYNC);
         tokio::select! {
             changed = changes.changed() => if changed.is_err() {
@@ -36,8 +40,8 @@ pub(super) async fn run(core: Arc<Core>) {
             },
             () = tokio::time::sleep(wait) => {}
         }
-        // Changes often come in groups; handle them together.
-        tokio::time::sleep(core.timings.debounce).await;
+        // Changes often come in groups; handle them together. Long runs leave half of the time to others.
+        tokio::time::sleep(core.timings.debounce.max(cost.saturating_sub(ended.elapsed()))).await;
     }
 }
 

@@ -1,7 +1,7 @@
 //! Finds the nodes whose assignments have changed. Comparing two states once costs less than
 //! computing the assignments of a thousand nodes from both.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 
 use super::{
     Referent, State,
@@ -32,13 +32,12 @@ impl Concerned {
 impl State {
     /// Returns the nodes whose assignments may differ between this state and `next`.
     pub fn concerned(&self, next: &Self) -> Concerned {
-        let cluster = |state: &Self| state.cluster().map(Arc::as_ptr);
         let nodes = self.changed_nodes(next);
         let services = self.changed_services(next);
         let externals = differences(self.externals.iter(), next.externals.iter());
         // Every node knows the members, the names in use, and the revoked clients. The level
         // decides which of its own facts a node is told.
-        let all_nodes = cluster(self) != cluster(next)
+        let all_nodes = !self.has_same_cluster(next)
             || self.level != next.level
             || self.revoked_clients().ne(next.revoked_clients())
             || self.changes_hosts(next)

@@ -27,6 +27,18 @@ impl<'a, T> Pair<'a, T> {
 }
 
 impl State {
+    /// Returns whether the cluster's object is the same, apart from the counter that each new
+    /// network advances.
+    pub fn has_same_cluster(&self, other: &Self) -> bool {
+        match (self.cluster(), other.cluster()) {
+            (Some(own), Some(other)) if own.last_vni != other.last_vni => {
+                let (meta, last_vni) = (other.meta, other.last_vni);
+                crate::object::Cluster { meta, last_vni, ..(**own).clone() } == **other
+            }
+            (own, other) => own.map(Arc::as_ptr) == other.map(Arc::as_ptr) || own == other,
+        }
+    }
+
     pub fn changed_nodes<'a>(&'a self, next: &'a Self) -> Vec<Pair<'a, Node>> {
         self.nodes.differences(&next.nodes)
     }

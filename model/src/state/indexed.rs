@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 
-use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
+use rpds::RedBlackTreeMapSync;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use siphasher::sip::SipHasher13;
 
@@ -120,7 +120,8 @@ impl Refers for Service {
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Indexed<T: Refers> {
     objects: RedBlackTreeMapSync<T::Id, Arc<T>>,
-    index: RedBlackTreeMapSync<Referent, RedBlackTreeSetSync<T::Id>>,
+    /// Has the objects and not just their IDs, because each search of a large tree misses the cache.
+    index: RedBlackTreeMapSync<Referent, RedBlackTreeMapSync<T::Id, Arc<T>>>,
     journal: Journal<T::Id>,
 }
 
@@ -162,8 +163,7 @@ impl<T: Refers> Indexed<T> {
 
     /// Returns the objects that refer to `referent`, ordered by ID.
     pub(super) fn of(&self, referent: Referent) -> impl Iterator<Item = &Arc<T>> {
-        let ids = self.index.get(&referent).into_iter().flat_map(|ids| ids.iter());
-        ids.filter_map(|id| self.objects.get(id))
+        self.index.get(&referent).into_iter().flat_map(|objects| objects.values())
     }
 
     /// Returns whether an object refers to `referent`.
@@ -175,12 +175,14 @@ impl<T: Refers> Indexed<T> {
         let new = object.referents();
         let old = self.objects.get(&id).map(|old| old.referents()).unwrap_or_default();
         if old != new {
-            let (old, new) = (BTreeSet::from_iter(old), BTreeSet::from_iter(new));
-            self.forget(id, old.difference(&new).copied().collect());
-            for referent in new.difference(&old) {
-                let mut ids = self.index.get(referent).cloned().unwrap_or_default();
-                ids.insert_mut(id);
-                self.index.insert_mut(*referent, ids);
+            let kept = BTreeSet::from_iter(&new);
+            self.forget(id, old.into_iter().filter(|it| !kept.contains(it)).collect());
+        }
+        for referent in new {
+            let object = Arc::clone(&object);
+            match self.index.get_mut(&referent) {
+                Some(objects) => objects.insert_mut(id, object),
+                None => self.index.insert_mut(referent, [(id, object)].into_iter().collect()),
             }
         }
         self.objects.insert_mut(id, object);
@@ -196,12 +198,10 @@ impl<T: Refers> Indexed<T> {
 
     fn forget(&mut self, id: T::Id, referents: Vec<Referent>) {
         for referent in referents {
-            let Some(mut ids) = self.index.get(&referent).cloned() else { continue };
-            ids.remove_mut(&id);
-            if ids.is_empty() {
+            let Some(objects) = self.index.get_mut(&referent) else { continue };
+            objects.remove_mut(&id);
+            if objects.is_empty() {
                 self.index.remove_mut(&referent);
-            } else {
-                self.index.insert_mut(referent, ids);
             }
         }
     }

@@ -117,7 +117,7 @@ fn browser_follows_links_updates_and_logs() {
     browser.shows(&["Service shop_web", "listening", "Last 5 minutes, peak"]);
     assert_eq!(browser.script("location.hash"), "#/services/shop_web");
     let write = |script: &str| lab.host(1).weft(&["exec", "shop_web.2", "sh", "-c", script]).ok();
-    write(r#"exec >/proc/1/fd/1; seq 50000; echo '"quoted" <img src=x>'"#);
+    write(r#"exec >/proc/1/fd/2; seq 50000; echo '"quoted" <img src=x>'"#);
     browser.shows(&["\"quoted\" <img src=x>"]);
     assert_eq!(browser.script("document.querySelectorAll('#log-lines > *, img').length"), 2000);
     weft(&lab, "service update -d --force --update-delay 1h shop_web").ok();

@@ -1,7 +1,7 @@
 //! Keeps the cluster's networks from taking the names of the nodes' own. A node reports them a
 //! moment later, so it is asked itself: in a large cluster, only if it may have the name.
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, pin::pin, sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream};
 use tonic::{Code, Request, Status};
@@ -29,7 +29,8 @@ pub(in crate::api) async fn refuse_local_names(
     let Some(own) = state.node(manager.node()).filter(|_| !new.is_empty()) else { return Ok(()) };
     let mut calls = Vec::new();
     let is_small = state.nodes().nth(PARALLEL).is_none();
-    for node in state.nodes().filter(|it| it.in_touch() && (is_small || may_have(it, &new))) {
+    let is_asked = |node: &Node| is_small || may_have(&node.description.local_networks, &new);
+    for node in state.nodes().filter(|it| it.in_touch() && is_asked(it)) {
         calls.push(networks_of(manager, own, node));
     }
     let answers = stream::iter(calls).buffer_unordered(PARALLEL);
@@ -48,8 +49,7 @@ pub(in crate::api) async fn refuse_local_names(
 }
 
 /// Every node has predefined networks, so one that names none is of an earlier release.
-fn may_have(node: &Node, names: &[&str]) -> bool {
-    let known = &node.description.local_networks;
+fn may_have(known: &BTreeSet<String>, names: &[&str]) -> bool {
     !(1..NodeDescription::NETWORKS_MAX).contains(&known.len())
         || names.iter().any(|name| known.contains(&name.to_ascii_lowercase()))
 }
@@ -66,4 +66,18 @@ async fn networks_of(
     request.metadata_mut().insert("weft-node", node.id.to_string().parse().ok()?);
     let answer = LocalNetworkServiceClient::new(line).list(request).await.ok()?;
     Some((Arc::clone(node), answer.into_inner().networks))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_is_asked_unless_its_whole_list_lacks_the_name() {
+        let list = |count: usize| (0..count).map(|number| format!("net{number}")).collect();
+        assert!(may_have(&list(3), &["other", "NET2"]));
+        assert!(!may_have(&list(3), &["other"]));
+        assert!(may_have(&list(0), &["other"]));
+        assert!(may_have(&list(NodeDescription::NETWORKS_MAX), &["other"]));
+    }
 }

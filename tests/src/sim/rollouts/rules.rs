@@ -39,7 +39,10 @@ impl World {
         let Some(task) = self.state.task(*task).filter(|it| it.is_live()).cloned() else { return };
         let Some(service) = self.state.service(task.service).cloned() else { return };
         self.event("stop", format!("{} {desired:?}", describe(&task)));
-        if *desired == Desired::Remove && task.node.is_some() {
+        // A drain removes the slot of a global service, as scaling down does that of a replica.
+        let is_drained = matches!(task.slot, Slot::Node(id)
+            if self.state.node(id).is_some_and(|it| it.spec.availability == Availability::Drain));
+        if is_drained || (*desired == Desired::Remove && task.node.is_some()) {
             // The rest of the service needs a new first batch.
             let own = self.rules.spoiled.iter_mut().filter(|((id, _), _)| *id == service.id);
             own.for_each(|(_, slots)| slots.retain(|slot| *slot != task.slot));
