@@ -8,6 +8,8 @@ use std::process::{Command, Stdio};
 const SEEDS: u64 = 50;
 /// Seeds in a soak.
 const SOAK: u64 = 1_000;
+/// Seeds in which the node of a release's first task is drained or reboots.
+const RARE_ROLLOUTS: [u64; 2] = [119, 274];
 /// Tests that share the seeds.
 const BATCHES: u64 = 5;
 /// Lines of a failed run that are shown.
@@ -163,7 +165,8 @@ fn rollouts_keep_the_rules() {
     let one = std::env::var(SEED).ok().and_then(|text| text.parse().ok());
     let last = if weft_tests::soak() { SOAK } else { SEEDS };
     let mut missing = Vec::from(MUST_ROLL_OUT);
-    for seed in one.map_or(1..=last, |seed| seed..=seed) {
+    let all = || (1..=last).chain(RARE_ROLLOUTS).collect();
+    for seed in one.map_or_else(all, |seed| vec![seed]) {
         let report = weft_tests::sim::rollouts::run(seed);
         if one.is_some() {
             report.trace.iter().for_each(|line| println!("{line}"));

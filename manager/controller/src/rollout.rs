@@ -85,7 +85,7 @@ impl<'a> Rollout<'a> {
             is_proved: false,
             failed,
         };
-        let longest = rollout.new_tasks().filter_map(|task| run_time(task, now)).max();
+        let longest = rollout.new_tasks().filter_map(|task| rollout.seen_running(task)).max();
         rollout.is_proved = longest >= Some(first_watch);
         let failures = slots.iter().filter_map(|(slot, tasks)| {
             Some((*slot, &**tasks.iter().find(|task| rollout.is_failure(task, tasks))?))
@@ -121,6 +121,17 @@ impl<'a> Rollout<'a> {
 
     pub(crate) fn phases(&self) -> Vec<(Slot, Phase<'a>)> {
         self.slots.iter().map(|(slot, tasks)| (*slot, self.phase(*slot, tasks))).collect()
+    }
+
+    /// Returns the time since which a task has run without a change in the state of its node.
+    fn seen_since(&self, task: &Task) -> Option<Time> {
+        Some(task.ran_since?.max(node_of(&self.state, task)?.since))
+    }
+
+    /// Returns the run time that counts as proof: a silent node does not report that a task has ended.
+    fn seen_running(&self, task: &Task) -> Option<Duration> {
+        let unseen = self.seen_since(task)?.since(task.ran_since?);
+        run_time(task, self.now)?.checked_sub(unseen).filter(|_| is_in_touch(&self.state, task))
     }
 
     fn new_tasks(&self) -> impl Iterator<Item = &'a Arc<Task>> {
@@ -252,7 +263,8 @@ impl<'a> Rollout<'a> {
 
     /// Returns the end of a running task's watch, cut to `limit`, unless that has passed.
     fn watched_until(&self, task: &Task, limit: Duration) -> Option<Time> {
-        let until = task.ran_since.filter(|_| self.is_new(task))? + self.first_watch.min(limit);
+        let until =
+            self.seen_since(task).filter(|_| self.is_new(task))? + self.first_watch.min(limit);
         (!self.is_proved && until > self.now).then_some(until)
     }
 }

@@ -64,7 +64,7 @@ fn deploy(cluster: &dyn Cluster, count: usize) {
         let (name, node) = (format!("s{number}"), format!("node.hostname==n{}", number % 2 + 1));
         let service = json!({
             "image": cluster.image(),
-            "command": ["sleep", "1000000"],
+            "command": ["nc", "-l", "-p", "80"],
             "stop_signal": "SIGKILL",
             "ports": [format!("{}:80", 10_000 + number)],
             "secrets": [name],
