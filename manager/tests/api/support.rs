@@ -548,8 +548,8 @@ impl Session {
                 } else {
                     assert_eq!(update.applies_to, self.assignments.revision, "a gap");
                 }
-                update.apply_to(&mut self.assignments);
                 let applied = session_request::Applied { revision: update.results_in };
+                update.apply_to(&mut self.assignments);
                 let applied = session_request::Request::Applied(applied);
                 let _ = self.to_manager.send(session_message(applied)).await;
                 Ok(None)

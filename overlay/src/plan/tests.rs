@@ -165,6 +165,7 @@ fn foreign_links_with_our_names_are_not_touched() {
     let mut seen = empty();
     let host = seen.namespaces.get_mut(&Netns::Host).unwrap();
     let link = Link {
+        gso_max: 65_536,
         kind: LinkKind::Bridge,
         alias: "mine".into(),
         mac: None,

@@ -96,7 +96,7 @@ async fn workers_get_the_same_assignments_from_both_releases() {
         if update.complete {
             held.items = Default::default();
         }
-        update.apply_to(&mut held);
+        update.apply_to(held);
         // The recording may end before the follower has the leader's last entries.
         if let Some(state) = states.get(&held.revision) {
             assert_eq!(*held, without_later_additions(state.assignments(node)));

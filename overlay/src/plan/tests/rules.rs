@@ -31,7 +31,16 @@ fn element(set: Set, key: &[Field], value: &[Field]) -> Object {
 
 fn bridge(name: &str, alias: &str) -> Object {
     let (kind, alias) = (LinkKind::Bridge, alias.into());
-    let link = Link { kind, alias, mac: None, mtu: 1500, master: None, port: None, up: true };
+    let link = Link {
+        kind,
+        alias,
+        mac: None,
+        mtu: 1500,
+        gso_max: 65_536,
+        master: None,
+        port: None,
+        up: true,
+    };
     Object::Link(name.into(), link)
 }
 

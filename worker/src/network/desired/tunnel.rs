@@ -96,7 +96,7 @@ mod tests {
             id: ClusterId::from_bytes([9; 32]),
             data_path_port: 4789,
             wireguard_port: 51_820,
-            members: [].into(),
+            members: Default::default(),
             addresses: [].into(),
             managers: [].into(),
             manager_ids: [].into(),
