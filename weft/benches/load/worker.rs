@@ -142,7 +142,9 @@ impl Worker {
 
     async fn session(&mut self, manager: SocketAddr) -> Result<()> {
         let (up, requests) = futures::channel::mpsc::unbounded();
-        let send = |message: FromWorker| up.unbounded_send(message.to_wire());
+        let send = |message: FromWorker| {
+            up.unbounded_send(message.to_wire()).map_err(|it| it.into_send_error())
+        };
         let mut client =
             DispatcherServiceClient::new(session_channel(&self.identity, &manager.into()))
                 .max_decoding_message_size(usize::MAX);
