@@ -23,7 +23,7 @@ pub struct ConnectionFlags {
     /// Daemon socket to connect to: unix:///PATH, tcp://HOST:PORT or ssh://USER@HOST
     #[arg(short = 'H', long, env = "WEFT_HOST", default_value = DEFAULT_HOST, value_name = "URI")]
     pub host: String,
-    /// Trust only certificates signed by this CA (PEM, for tcp://)
+    /// Trust only certificates of this CA (PEM, for tcp://)
     #[arg(long, value_name = "FILE")]
     pub tls_ca: Option<PathBuf>,
     /// Client certificate (PEM, for tcp://)
@@ -74,7 +74,7 @@ fn copy(mut command: Command, top: bool) -> Command {
     let all = [
         host,
         node,
-        file(CA, "tls-ca", "Trust only certificates signed by this CA (PEM, for tcp://)"),
+        file(CA, "tls-ca", "Trust only certificates of this CA (PEM, for tcp://)"),
         file(CERT, "tls-cert", "Client certificate (PEM, for tcp://)"),
         file(KEY, "tls-key", "Client private key (PEM, for tcp://)"),
     ];

@@ -93,7 +93,7 @@ pub const EXAMPLES: &[(&[&str], &str)] = &[
     (&["lab cut"], "weft lab cut home n3"),
     (&["lab stop"], "weft lab stop --power n2"),
     (&["service stats"], "weft service stats\nweft service stats --no-stream web db"),
-    (&["ui"], "weft ui\nweft --context production ui --no-open --port 8000"),
+    (&["ui"], "weft ui\nweft ui --no-open --port 8000"),
     (&["port-forward"], "weft port-forward db 5432\nweft port-forward web.2 8080:80 8443:443"),
     (&["doctor"], "weft doctor"),
     (&["daemon"], "weft daemon --log-level debug"),
