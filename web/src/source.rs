@@ -86,7 +86,7 @@ impl Source {
 
     /// With `measure`, the nodes ping their peers.
     pub async fn links(&self, nodes: Vec<String>, measure: bool) -> Option<Arc<Links>> {
-        let (client, key) = (self.client(), nodes.concat());
+        let (client, key) = (self.client(), format!("{measure} {}", nodes.concat()));
         let ask = move |node: String| {
             let (mut stub, request) =
                 (client.nodes(), v1::NodeLinksRequest { node: node.clone(), measure });
