@@ -11,7 +11,7 @@ const USUAL: u32 = 65_536;
 pub struct BigTcp {
     /// The smallest setting of the devices that lead to other nodes.
     pub card: u32,
-    /// What the kernel's VXLAN allows; unknown until there is such a device.
+    /// The limit of the kernel's VXLAN driver; unknown until there is such a device.
     pub vxlan: Option<u32>,
 }
 

@@ -1,7 +1,7 @@
 //! A worker without containers: it joins with a certificate of its own, keeps a real session, and
 //! reports each assigned task as running.
 //!
-//! It decodes only its tasks. Real workers have processors of their own for the other items.
+//! A simulated worker decodes only its tasks. Real workers have processors of their own for the other items.
 
 use std::{
     collections::BTreeSet,
@@ -39,7 +39,7 @@ pub struct Received {
     pub is_first: bool,
 }
 
-/// What all workers have in common.
+/// The cluster that the simulated workers join.
 #[derive(Clone)]
 pub struct Cluster {
     token: String,
