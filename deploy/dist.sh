@@ -25,12 +25,25 @@ dpkg --compare-versions "${glibc#* }" ge 2.34 ||
 # Missing tools must show before the first long build.
 [ "$own" = aarch64 ] || [ -z "${wanted[aarch64]:-}" ] || deploy/cross.sh true
 
-# Only the last crate gets the flag, so the libraries are those of `make release`.
-build=(cargo rustc --locked --release --package weft --bin weft)
-static=(-- -C target-feature=+crt-static)
+# Builds the program of an architecture, and prints its path.
+build() {
+  local cargo=(cargo rustc --locked --release --package weft --bin weft) target=$1-unknown-linux-gnu
+  local static=(-- -C target-feature=+crt-static)
+  if [ "$1" = x86_64 ]; then
+    # Only the last crate gets the flag, so the libraries are those of `make release`.
+    "${cargo[@]}" "${static[@]}" && echo "$built/release/weft"
+    return
+  fi
+  [ "$own" = aarch64 ] || cargo=(deploy/cross.sh "${cargo[@]}")
+  # The static C library reaches 4,096 entries of the global offset table, which position-independent
+  # code can exceed. On arm64, rustc links a static program at a fixed address anyway.
+  CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_RUSTFLAGS="-C relocation-model=static" \
+    "${cargo[@]}" --target "$target" "${static[@]}" && echo "$built/$target/release/weft"
+}
+
 # The packages of both architectures take their manual pages from this program.
-"${build[@]}" "${static[@]}"
-export NATIVE=$built/release/weft
+NATIVE=$(build "$own")
+export NATIVE
 
 # A program of the other architecture may stay only if it is of the same source.
 cmp -s "$NATIVE" "$dist/weft-$own" || rm -rf $dist
@@ -38,10 +51,7 @@ mkdir -p $dist
 for machine in x86_64 aarch64; do
   [ -n "${wanted[$machine]:-}" ] || continue
   target=$machine-unknown-linux-gnu program=$NATIVE
-  if [ "$machine" != "$own" ]; then
-    deploy/cross.sh "${build[@]}" --target "$target" "${static[@]}"
-    program=$built/$target/release/weft
-  fi
+  [ "$machine" = "$own" ] || program=$(build "$machine")
   [[ ! $(readelf --dynamic --program-headers "$program") =~ NEEDED|INTERP ]] ||
     fail "$program is not static" "readelf --dynamic shows the library that a crate has asked for"
   install -m 0755 "$program" "$dist/weft-$machine"
