@@ -3,7 +3,11 @@
 //! An update, a rollback, a drain, a changed label and a node that returns with old tasks all leave
 //! tasks that may not stay, and so they all are a rollout.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use weft_model::{
     Service, State, Task, TaskState, Time,
@@ -55,8 +59,8 @@ pub(crate) struct Rollout<'a> {
     began: Time,
     /// Time for which the first batch is watched.
     first_watch: Duration,
-    /// Whether a new task has run for that time.
-    is_proved: bool,
+    /// The spec versions of which a new task has run for that time. A paused service starts several.
+    proved: BTreeSet<u64>,
     /// The newest failed task of each slot that has one.
     failed: BTreeMap<Slot, &'a Task>,
 }
@@ -82,11 +86,11 @@ impl<'a> Rollout<'a> {
             config,
             began,
             first_watch,
-            is_proved: false,
+            proved: BTreeSet::new(),
             failed,
         };
-        let longest = rollout.new_tasks().filter_map(|task| rollout.seen_running(task)).max();
-        rollout.is_proved = longest >= Some(first_watch);
+        let has_lasted = |task: &&Arc<Task>| rollout.seen_running(task) >= Some(first_watch);
+        rollout.proved = rollout.new_tasks().filter(has_lasted).map(|it| it.spec_version).collect();
         let failures = slots.iter().filter_map(|(slot, tasks)| {
             Some((*slot, &**tasks.iter().find(|task| rollout.is_failure(task, tasks))?))
         });
@@ -265,7 +269,7 @@ impl<'a> Rollout<'a> {
     fn watched_until(&self, task: &Task, limit: Duration) -> Option<Time> {
         let until =
             self.seen_since(task).filter(|_| self.is_new(task))? + self.first_watch.min(limit);
-        (!self.is_proved && until > self.now).then_some(until)
+        (!self.proved.contains(&task.spec_version) && until > self.now).then_some(until)
     }
 }
 
