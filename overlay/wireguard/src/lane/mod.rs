@@ -164,11 +164,9 @@ impl Lane {
         while !self.ended {
             self.poller.wait(self.until_tick(), &mut ready)?;
             self.tick_if_due();
-            let youngest = self.by_age(&mut ready);
             for token in &ready {
                 match Ready::of(*token) {
                     Ready::Wake => self.handle_orders(),
-                    Ready::Socket(port) if Some(port) != youngest => self.drain(port),
                     // Data that is left makes the socket ready again.
                     Ready::Socket(port) => _ = self.receive(port),
                     Ready::Tap(vni) => self.send_from(vni),
@@ -177,19 +175,6 @@ impl Lane {
             self.flush();
         }
         Ok(())
-    }
-
-    /// Sorts the ready sockets by age, and returns the port of the newest. During a key rotation,
-    /// packets that arrive with the former keys were sent earlier.
-    fn by_age(&self, ready: &mut [u64]) -> Option<u16> {
-        let age = |port: &u16| self.setup.sockets.get(port).map(|socket| socket.opened());
-        if self.setup.sockets.len() > 1 {
-            ready.sort_by_key(|token| match Ready::of(*token) {
-                Ready::Socket(port) => age(&port),
-                Ready::Wake | Ready::Tap(_) => None,
-            });
-        }
-        self.setup.sockets.keys().copied().max_by_key(age)
     }
 
     /// Returns the time until the next tick. None is needed without sessions, early handshakes and

@@ -15,7 +15,7 @@ use super::{Lane, direct::Probe, link::reason, order::Initiation};
 use crate::{
     Mac, Member, Reason,
     packet::{self, Claims, Ecn, claims, leave_tunnel},
-    sys::{Received, VNET_HEADER},
+    sys::{Received, Udp, VNET_HEADER},
 };
 
 /// Most receive calls before the frames are delivered: each returns up to 64 KB.
@@ -29,7 +29,8 @@ const EMPTY: usize = 32;
 
 /// Buffers for received data, and for decrypted packets until they are delivered.
 pub struct Arena {
-    input: Vec<u8>,
+    /// One for each port that is read at the same time.
+    inputs: Vec<Vec<u8>>,
     output: Vec<u8>,
     used: usize,
     /// Networks with frames in the output.
@@ -38,8 +39,8 @@ pub struct Arena {
 
 impl Arena {
     pub fn new() -> Self {
-        let (input, output) = (vec![0; BATCH], vec![0; BATCHES * BATCH]);
-        Self { input, output, used: 0, touched: BTreeSet::new() }
+        let (inputs, output) = (Vec::new(), vec![0; BATCHES * BATCH]);
+        Self { inputs, output, used: 0, touched: BTreeSet::new() }
     }
 }
 
@@ -57,7 +58,7 @@ impl Lane {
     pub(super) fn receive(&mut self, port: u16) -> bool {
         let Some(socket) = self.setup.sockets.get(&port).map(Arc::clone) else { return false };
         let mut more = true;
-        let mut input = std::mem::take(&mut self.arena.input);
+        let mut input = self.arena.inputs.pop().unwrap_or_else(|| vec![0; BATCH]);
         for _ in 0..BATCHES {
             // An error does not belong to a received packet: the next call returns the waiting
             // ones.
@@ -65,19 +66,28 @@ impl Lane {
                 more = false;
                 break;
             };
+            self.drain_older(&socket);
             let Received { length, segment, source, class, .. } = received;
             let ecn = Ecn::of_class(class);
             for datagram in input[..length].chunks(segment) {
                 self.take(&Arrival { datagram, source, port, ecn });
             }
         }
-        self.arena.input = input;
+        self.arena.inputs.push(input);
         self.deliver();
         more
     }
 
-    /// Receives everything that waits at a port of former keys, because packets with the new keys
-    /// were sent later.
+    /// Receives what waits at the ports of former keys: it was sent before what was just read from
+    /// `socket`.
+    fn drain_older(&mut self, socket: &Udp) {
+        let older = self.setup.sockets.iter().filter(|(_, it)| it.opened() < socket.opened());
+        for port in Vec::from_iter(older.map(|(port, _)| *port)) {
+            self.drain(port);
+        }
+    }
+
+    /// Receives everything that waits at a port.
     pub(super) fn drain(&mut self, port: u16) {
         // The number of calls is limited, because a sender may be faster than this loop.
         let _ = (0..DRAINS).find(|_| !self.receive(port));
