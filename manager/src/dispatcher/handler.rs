@@ -2,6 +2,7 @@
 
 use std::{
     net::{IpAddr, Ipv6Addr},
+    pin::pin,
     sync::Arc,
     time::Duration,
 };
@@ -105,12 +106,6 @@ impl<L: StateStore> SessionHandler<L> {
     fn is_away(&self, node: NodeId) -> bool {
         self.state_store.view().node(node).is_some_and(|node| !node.in_touch())
     }
-
-    async fn write(&self, commands: Vec<Command>) -> Result<(), SessionEnd> {
-        let proposal = Proposal { request: None, now: self.clock.now(), commands };
-        let (_, outcome) = self.state_store.propose(proposal).await?;
-        outcome.into_result().map(drop).map_err(SessionEnd::Refused)
-    }
 }
 
 struct Session<'a, L> {
@@ -197,6 +192,22 @@ impl<L: StateStore> Session<'_, L> {
         }
     }
 
+    /// The session reads no heartbeats during a write, so that time does not count against the node.
+    async fn write(&self, commands: Vec<Command>) -> Result<(), SessionEnd> {
+        let SessionHandler { state_store, clock, timings, .. } = self.handler;
+        let proposal = Proposal { request: None, now: clock.now(), commands };
+        let mut written = pin!(state_store.propose(proposal));
+        loop {
+            let since = Instant::now();
+            match timeout(timings.heartbeat, &mut written).await {
+                Ok(result) => {
+                    return result?.1.into_result().map(drop).map_err(SessionEnd::Refused);
+                }
+                Err(_) => self.registered.excuse(since.elapsed()),
+            }
+        }
+    }
+
     /// Writes the worker's description, and that it is connected.
     async fn describe(&mut self, hello: Hello) -> Result<(), SessionEnd> {
         let role = self.handler.member(self.node)?;
@@ -211,7 +222,7 @@ impl<L: StateStore> Session<'_, L> {
             Command::DescribeNode { id, description: hello.description, raft_incarnation },
             Command::SetNodeState { id, state: NodeState::Ready, message },
         ]);
-        self.handler.write(commands).await
+        self.write(commands).await
     }
 
     fn welcome(&self) -> Result<Welcome, SessionEnd> {
@@ -261,7 +272,7 @@ impl<L: StateStore> Session<'_, L> {
     async fn write_reports(&self, reports: Vec<TaskReport>) -> Result<(), SessionEnd> {
         let commands = report_commands(&self.handler.state_store.view(), self.node, reports);
         for command in commands {
-            self.handler.write(vec![command]).await?;
+            self.write(vec![command]).await?;
         }
         Ok(())
     }
@@ -274,7 +285,7 @@ impl<L: StateStore> Session<'_, L> {
             return Ok(());
         }
         let command = Command::ReportTunnel { id: self.node, report: report.clone() };
-        self.handler.write(vec![command]).await
+        self.write(vec![command]).await
     }
 
     /// Writes the description again if a late report about the stop of the previous daemon has
@@ -286,7 +297,7 @@ impl<L: StateStore> Session<'_, L> {
         }
         let description = self.description.clone();
         let command = Command::DescribeNode { id, description, raft_incarnation: None };
-        self.handler.write(vec![command]).await
+        self.write(vec![command]).await
     }
 
     /// Writes the Raft store of a manager that was demoted and promoted again before it noticed:
@@ -300,7 +311,7 @@ impl<L: StateStore> Session<'_, L> {
         }
         let (description, raft_incarnation) = (node.description.clone(), Some(store.clone()));
         let id = self.node;
-        self.handler.write(vec![Command::DescribeNode { id, description, raft_incarnation }]).await
+        self.write(vec![Command::DescribeNode { id, description, raft_incarnation }]).await
     }
 
     /// Returns the changes to send to the worker, if any.

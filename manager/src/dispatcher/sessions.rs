@@ -186,6 +186,11 @@ impl Registered {
         }
     }
 
+    /// Deducts `time` from the node's silence.
+    pub(super) fn excuse(&self, time: Duration) {
+        self.change(|entry| entry.heard += time);
+    }
+
     pub(super) fn sent(&self, revision: u64) {
         self.change(|entry| {
             entry.progress.sent = revision;

@@ -44,6 +44,8 @@ struct PlainStore {
     state: Arc<Mutex<Arc<State>>>,
     revision: Arc<watch::Sender<u64>>,
     written: Arc<Mutex<Vec<Command>>>,
+    /// Proposals wait while a test holds this.
+    disk: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl PlainStore {
@@ -95,6 +97,7 @@ impl StateStore for PlainStore {
     }
 
     async fn propose(&self, proposal: Proposal) -> Result<(u64, Outcome), ProposeError> {
+        let _disk = self.disk.lock().await;
         let outcome = self.apply(&proposal);
         Ok((self.view().revision(), outcome))
     }
@@ -210,6 +213,24 @@ async fn a_manager_demoted_and_promoted_unnoticed_keeps_its_store() {
     worker.say(FromWorker::Heartbeat).await;
     revision.changed().await.unwrap();
     assert_eq!(store().as_deref(), Some("0123"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_write_of_the_manager_is_no_silence_of_the_node() {
+    let fixture = Fixture::new();
+    let (worker, ..) = fixture.connected().await;
+    let silence = || fixture.sessions.heard()[&WORKER].elapsed().as_secs();
+    let stall = fixture.store.disk.lock().await;
+    let renamed = NodeDescription { hostname: "other".into(), ..description(WORKER) };
+    worker.hello_as("boot", renamed).await;
+    for _ in 0..10 {
+        worker.say(FromWorker::Heartbeat).await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert!(silence() <= 1, "{} s", silence());
+    }
+    drop(stall);
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    assert_eq!(silence(), 5);
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,4 +1,4 @@
-//! Managers with full disks: rejected writes, remaining functions, and recovery.
+//! Full and stalled disks: rejected writes, remaining functions, and recovery.
 
 use std::time::Duration;
 
@@ -156,4 +156,41 @@ fn daemon_starts_on_a_full_disk() {
     let lab = Lab::new("full", 1);
     start_on(&lab, EXT4);
     start_again_on_full_disks(&lab);
+}
+
+/// Blocks all writes to a host's state while it exists.
+struct Frozen<'a>(&'a Host);
+
+impl<'a> Frozen<'a> {
+    fn new(host: &'a Host) -> Self {
+        host.sh(&format!("fsfreeze --freeze {}", state(host))).ok();
+        Self(host)
+    }
+}
+
+impl Drop for Frozen<'_> {
+    fn drop(&mut self) {
+        self.0.sh(&format!("fsfreeze --unfreeze {}", state(self.0)));
+    }
+}
+
+#[test]
+fn worker_with_a_stalled_disk_stays_ready() {
+    let lab = Lab::new("disk-stall", 3);
+    let [manager, stalled, lost] = [1, 2, 3].map(|n| lab.host(n));
+    stalled.sh(&EXT4.replace("DIR", &state(stalled)).replace("SIZE", SIZE)).ok();
+    for host in lab.hosts() {
+        host.start();
+    }
+    lab.found(1, 2);
+    let state_of = |node| manager.weft(&["node", "inspect", "--format", "{{.Status.State}}", node]);
+
+    let frozen = Frozen::new(stalled);
+    let line = format!("service create -d --name web --mode global {} sleep 1000", lab.image());
+    manager.cli(&line).ok();
+    lost.sh("ip link set eth0 down").ok();
+    eventually("a node that is really lost is down", PATIENCE, || state_of("n3").is("down"));
+    assert_eq!(state_of("n2").ok(), "ready");
+    drop(frozen);
+    stalled.container("web");
 }

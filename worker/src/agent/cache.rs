@@ -124,14 +124,16 @@ impl Cache {
     /// # Errors
     /// If the disk fails; the previous assignments are then kept.
     pub fn save(&self, assignments: &Assignments) -> Result<(), CacheError> {
-        let mut revision = lock(&self.revision);
-        *revision = Some(assignments.revision);
-        self.save_any(assignments)
+        file::blocking(|| {
+            let mut revision = lock(&self.revision);
+            *revision = Some(assignments.revision);
+            self.save_any(assignments)
+        })
     }
 
     /// Like [`Self::save`], but does nothing if another revision has been saved meanwhile.
     pub fn amend(&self, assignments: &Assignments) -> Result<(), CacheError> {
-        let revision = lock(&self.revision);
+        let revision = file::blocking(|| lock(&self.revision));
         match revision.is_none_or(|saved| saved == assignments.revision) {
             true => self.save_any(assignments),
             false => Ok(()),

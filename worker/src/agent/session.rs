@@ -6,6 +6,7 @@
 
 mod acks;
 pub mod grpc;
+mod heartbeats;
 
 use std::{future::Future, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -24,6 +25,7 @@ use super::{cache::Cache, report::ReportQueue};
 use crate::cluster::{Assigned, SessionStatus, Source};
 use crate::network::{reconciler::ReconcileStatus, tunnel::LocalTunnel};
 use acks::AckTracker;
+use heartbeats::Heartbeats;
 
 /// Queued messages in one direction. A session that lags further behind is closed.
 pub const QUEUE: usize = 64;
@@ -159,16 +161,15 @@ impl<D: Dial> Session<D> {
             boot_id: self.boot.clone(),
             raft_incarnation: self.raft_incarnation.borrow_and_update().clone(),
         };
-        send(&pipe, FromWorker::Hello(hello.clone())).await?;
+        send(&pipe.up, FromWorker::Hello(hello.clone())).await?;
         let mut reports = self.reports.changes();
         let mut acks = AckTracker::default();
         let mut sent = SentReports::default();
         // Sends everything again, since messages of the last session may be lost.
         self.send_tunnel_report(&pipe).await?;
         self.send_reports(&pipe, &mut sent).await?;
-        let heartbeat = self.welcome(manager, &mut pipe).await?;
-        let mut beat = tokio::time::interval(heartbeat);
-        beat.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let interval = self.welcome(manager, &mut pipe).await?;
+        let mut heartbeats = Heartbeats::start(pipe.up.clone(), interval);
         let mut again = tokio::time::interval(KEEP_AGAIN);
         again.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
@@ -180,7 +181,7 @@ impl<D: Dial> Session<D> {
                 _ = again.tick(), if acks.has_unsaved() => {
                     acks.save(&self.cache, &self.assigned.borrow().1);
                 }
-                _ = beat.tick() => send(&pipe, FromWorker::Heartbeat).await?,
+                confirmed = heartbeats.confirm() => confirmed?,
                 _ = reports.changed() => self.send_reports(&pipe, &mut sent).await?,
                 _ = self.end.changed() => self.send_tunnel_report(&pipe).await?,
                 _ = self.reconcile_status.changed() => {}
@@ -192,13 +193,13 @@ impl<D: Dial> Session<D> {
                     if changed.is_err() || hello.description != next {
                         return Ok(());
                     }
-                    send(&pipe, FromWorker::Hello(hello.clone())).await?;
+                    send(&pipe.up, FromWorker::Hello(hello.clone())).await?;
                 }
                 _ = self.raft_incarnation.changed() => return Ok(()),
             }
             let applied = self.reconcile_status.borrow_and_update().revision;
             if let Some(revision) = acks.next_ack(applied) {
-                send(&pipe, FromWorker::Applied(revision)).await?;
+                send(&pipe.up, FromWorker::Applied(revision)).await?;
             }
         }
     }
@@ -284,7 +285,7 @@ impl<D: Dial> Session<D> {
         if report.keys.is_empty() {
             return Ok(());
         }
-        send(pipe, FromWorker::Tunnel(report)).await
+        send(&pipe.up, FromWorker::Tunnel(report)).await
     }
 
     async fn send_reports(&self, pipe: &Pipe, sent: &mut SentReports) -> Result<(), String> {
@@ -292,7 +293,7 @@ impl<D: Dial> Session<D> {
         for part in reports.chunks(REPORTS_MAX) {
             sent.messages += 1;
             let reports = Reports { number: sent.messages, reports: part.to_vec() };
-            send(pipe, FromWorker::Reports(reports)).await?;
+            send(&pipe.up, FromWorker::Reports(reports)).await?;
         }
         sent.newest = newest;
         Ok(())
@@ -322,6 +323,6 @@ struct SentReports {
     messages: u64,
 }
 
-async fn send(pipe: &Pipe, message: FromWorker) -> Result<(), String> {
-    pipe.up.send(message).await.map_err(|_| "the session has ended".to_owned())
+async fn send(up: &mpsc::Sender<FromWorker>, message: FromWorker) -> Result<(), String> {
+    up.send(message).await.map_err(|_| "the session has ended".to_owned())
 }

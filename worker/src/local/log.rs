@@ -134,7 +134,7 @@ impl Log {
             return Err(self.error("cannot write", source));
         }
         failpoint!("local.log.sync");
-        if let Err(source) = self.file.sync_data() {
+        if let Err(source) = file::blocking(|| self.file.sync_data()) {
             self.broken = true;
             return Err(self.error("cannot sync", source));
         }
