@@ -79,8 +79,16 @@ pub fn failover(bench: &Bench) {
     let (lab, token) = (cluster.lab(), prepare(&*cluster));
     let fleet = &lab.more_hosts(4, 1)[0];
     // A manager limits the handshakes from one address.
-    fleet.sh("nft 'add table ip fleet; add chain ip fleet out { type nat hook postrouting priority 100; }; \
-              add rule ip fleet out snat to numgen inc mod 5000 offset 0xc6120001'").ok();
+    let sources = (0..5000).map(|n| format!("{n} : 198.18.{}.{}", n / 250, n % 250 + 1));
+    let rules = format!(
+        "add table ip fleet
+         add chain ip fleet out {{ type nat hook postrouting priority 100; }}
+         add rule ip fleet out snat to numgen inc mod 5000 map {{ {} }}\n",
+        Vec::from_iter(sources).join(", ")
+    );
+    let file = lab.dir().join("fleet.nft");
+    std::fs::write(&file, rules).expect("the lab is writable");
+    fleet.sh(&format!("nft -f {}", file.display())).ok();
     for host in lab.hosts() {
         host.sh(&format!("ip route add 198.18.0.0/16 via {}", fleet.ip())).ok();
     }
