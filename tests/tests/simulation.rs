@@ -8,8 +8,8 @@ use std::process::{Command, Stdio};
 const SEEDS: u64 = 50;
 /// Seeds in a soak.
 const SOAK: u64 = 1_000;
-/// Seeds in which a node is drained or reboots during the first batch of a bad release.
-const RARE_ROLLOUTS: [u64; 3] = [119, 274, 961];
+/// Seeds in which a node or a task fails at a rare moment of a replacement.
+const RARE_ROLLOUTS: [u64; 5] = [119, 274, 429, 537, 961];
 /// Tests that share the seeds.
 const BATCHES: u64 = 5;
 /// Lines of a failed run that are shown.

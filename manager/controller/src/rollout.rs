@@ -11,8 +11,8 @@ use std::{
 
 use weft_model::{
     Service, State, Task, TaskState, Time,
-    object::{Cause, Slot},
-    spec::{RestartCondition, UpdateConfig, UpdateOrder},
+    object::{Cause, NodeState, Slot, UpdateState},
+    spec::{Availability, RestartCondition, UpdateConfig, UpdateOrder},
 };
 
 use crate::{
@@ -174,9 +174,25 @@ impl<'a> Rollout<'a> {
             // A successor that was stopped must end before the next one starts.
             (Some(_), None) if is_ending => Phase::Preparing,
             (Some(old), None) => self.with_old(old, tasks),
+            (None, None) if self.is_lost_trial(slot, tasks) => Phase::Changing,
             (None, None) if !is_ending => Phase::Done,
             (None, new) => self.without_old(slot, new, tasks),
         }
+    }
+
+    /// Returns whether the node of a global task went down in the first batch. The release may be
+    /// the cause, and no other node takes over the slot to show that it is not.
+    fn is_lost_trial(&self, slot: Slot, tasks: &[Arc<Task>]) -> bool {
+        let Slot::Node(id) = slot else { return false };
+        let is_lost = self.state.node(id).is_some_and(|node| {
+            node.state == NodeState::Down && node.spec.availability != Availability::Drain
+        });
+        is_lost
+            && self.service.update_in_progress().is_some_and(|it| it.state == UpdateState::Updating)
+            && self.proved.is_empty()
+            && !self.first_watch.is_zero()
+            && tasks.iter().any(|task| self.is_new(task))
+            && tasks.iter().any(|task| was_retired(task) && task.status.since >= self.began)
     }
 
     fn with_old(&self, old: &'a Task, tasks: &[Arc<Task>]) -> Phase<'a> {
@@ -254,7 +270,9 @@ impl<'a> Rollout<'a> {
             was_retired(task) || run_time(task, self.now) >= Some(UpdateConfig::MONITOR)
         };
         let last = tasks.iter().filter(lasted).max_by_key(|task| task.ran_since);
-        let is_replaced = last.is_some_and(|task| was_retired(task));
+        // The old task may have crashed while it was being stopped for its successor.
+        let had_successor = |old: &Task| new.is_some_and(|new| new.meta.created < old.status.since);
+        let is_replaced = last.is_some_and(|task| was_retired(task) || had_successor(task));
         match new.filter(|task| task.stuck.is_some()).map(|task| task.status.state) {
             _ if self.is_given_up(slot) => Phase::Done,
             // Stopping further tasks could hand their addresses to other services.

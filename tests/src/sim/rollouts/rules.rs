@@ -68,7 +68,9 @@ impl World {
         if matches!(task.slot, Slot::Node(_)) && is_excluded {
             return Ok(());
         }
-        if let Some(successor) = others.iter().find(|other| self.is_seen_serving(other)) {
+        // A slot that keeps a good task has not been taken over by a bad one beside it.
+        let serving = others.iter().filter(|other| self.is_seen_serving(other));
+        if let Some(successor) = serving.min_by_key(|it| Release::of(&it.container).is_bad()) {
             if self.hosts.containers.get(&successor.id).is_some_and(|it| it.ended_unseen) {
                 return Err("the other task has ended while its node was down".to_owned());
             }
