@@ -33,6 +33,11 @@ pub(super) async fn run(core: Arc<Core>) {
             () = async { sleep_until(wake.unwrap_or_else(Instant::now)).await }, if wake.is_some() => {}
         }
         tokio::time::sleep(core.timings.debounce.max(core.sessions.round())).await;
+        // If an overloaded leader runs this task late, its sessions are late with the heartbeats too.
+        if let Some(late) = wake.map(|at| at.elapsed()).filter(|it| *it > core.timings.heartbeat) {
+            warn!(?late, "the leader is overloaded; nodes get more time for their heartbeats");
+            tokio::time::sleep(late.min(core.timings.silent)).await;
+        }
     }
 }
 
