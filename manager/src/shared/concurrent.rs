@@ -67,6 +67,7 @@ fn resources(command: &Command) -> Option<BTreeSet<Resource>> {
         }
         Command::RemoveService { id, .. } => Some([Resource::Service(*id)].into()),
         Command::UpdateNode { id, .. } => Some([Resource::Node(*id)].into()),
+        Command::AddNode { node, .. } => Some([Resource::Node(node.id)].into()),
         _ => None,
     }
 }

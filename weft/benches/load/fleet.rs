@@ -35,7 +35,7 @@ const IDLE: u32 = 30;
 const PARALLEL_JOINS: usize = 32;
 /// Time without an update after which a change counts as complete.
 const QUIET: Duration = Duration::from_millis(2500);
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_secs(120);
 
 type Log = UnboundedReceiver<Received>;
 
@@ -89,6 +89,7 @@ pub async fn failover(client: &Client, token: &str, leader: i32, workers: u32) -
     let mut log = join(client, token, workers).await?;
     connected(&mut log, workers).await?;
     println!("join {}", start.elapsed().as_secs_f64());
+    settled(&mut log, 0).await?;
     create(client, service("wide".into(), workers, None)).await?;
     settled(&mut log, workers).await?;
     let tasks = async || {

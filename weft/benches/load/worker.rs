@@ -1,7 +1,8 @@
 //! A worker without containers: it joins with a certificate of its own, keeps a real session, and
 //! reports each assigned task as running.
 //!
-//! A simulated worker decodes only its tasks. Real workers have processors of their own for the other items.
+//! A simulated worker decodes only its tasks. Real workers have processors of their own for the
+//! other items.
 
 use std::{
     collections::BTreeSet,

@@ -83,7 +83,7 @@ async fn ask_for_sockets(path: &Path) -> io::Result<([OwnedFd; 3], UnixStream)> 
     Ok((sockets.try_into().map_err(|_| io::ErrorKind::UnexpectedEof)?, stream))
 }
 
-#[allow(unsafe_code)]
+#[allow(unsafe_code, reason = "nix returns received descriptors as numbers")]
 fn receive(from: &UnixStream) -> io::Result<Vec<OwnedFd>> {
     let (mut byte, mut space) = ([0], nix::cmsg_space!([RawFd; 3]));
     let (mut pieces, flags) = ([IoSliceMut::new(&mut byte)], MsgFlags::MSG_CMSG_CLOEXEC);
