@@ -58,7 +58,12 @@ pub(super) fn started(state: &State, found: &VolumeMove) -> v1::VolumeMove {
         .keys()
         .all(|name| state.binding(name).is_some_and(|it| it.mark.generation == found.generation));
     if found.stage.is_undecided() || is_latest {
-        shown.tasks = names(moves::users(state, spec).filter(|it| !it.status.state.is_final()));
+        let was_stopped = |task: &Task| {
+            task.node == Some(spec.source)
+                && found.stopped.is_some_and(|at| task.status.since >= at)
+        };
+        let users = moves::users(state, spec);
+        shown.tasks = names(users.filter(|it| !it.status.state.is_final() || was_stopped(it)));
     }
     if found.stage == MoveStage::Copied {
         shown.waiting = moves::waits_for(state, found)
