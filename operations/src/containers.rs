@@ -31,6 +31,8 @@ type Created = (i64, i32);
 pub struct Selection {
     filters: Filters,
     names: Pattern,
+    /// The filters whose value is a name, and therefore not the start of another object's ID.
+    by_name: Vec<(String, String)>,
     before: Option<Created>,
     since: Option<Created>,
 }
@@ -42,7 +44,15 @@ impl Selection {
         let (filters, names) = checked(given).map_err(invalid_filter)?;
         let before = created_of(client, filters.last("before")).await?;
         let since = created_of(client, filters.last("since")).await?;
-        Ok(Self { filters, names, before, since })
+        let mut by_name = Vec::new();
+        for (key, value) in given {
+            let key = key.to_ascii_lowercase();
+            if value.bytes().all(|it| it.is_ascii_hexdigit()) && is_name(client, &key, value).await
+            {
+                by_name.push((key, value.clone()));
+            }
+        }
+        Ok(Self { filters, names, by_name, before, since })
     }
 
     /// Returns whether the filters include stopped containers, as in Docker.
@@ -104,13 +114,38 @@ impl Selection {
             mounts.iter().any(|mount| mount.source == path || mount.target == path)
         }) && self.filters.any("network", |value| {
             container.networks.iter().any(|network| {
-                network.network_name == value || network.network_id.starts_with(value)
+                network.network_name == value || self.is_id("network", value, &network.network_id)
             })
         }) && self.filters.any("service", |value| {
             !container.service_id.is_empty()
-                && (container.service_name == value || container.service_id.starts_with(value))
+                && (container.service_name == value
+                    || self.is_id("service", value, &container.service_id))
         })
     }
+
+    fn is_id(&self, key: &str, value: &str, id: &str) -> bool {
+        id.starts_with(value) && !self.by_name.iter().any(|it| it.0 == key && it.1 == value)
+    }
+}
+
+/// Returns whether this node knows a service or network of that name. A worker knows only the
+/// services of its containers.
+async fn is_name(client: &Client, key: &str, value: &str) -> bool {
+    if key == "network" {
+        let found =
+            client.networks().get(v1::GetNetworkRequest { network: value.to_owned() }).await;
+        let spec = found.ok().and_then(|it| it.into_inner().network?.spec);
+        return spec.is_some_and(|it| it.name == value);
+    }
+    if key != "service" {
+        return false;
+    }
+    let own = client.containers().list(v1::ListContainersRequest { all: true }).await;
+    if own.is_ok_and(|it| it.get_ref().containers.iter().any(|it| it.service_name == value)) {
+        return true;
+    }
+    let found = client.services().get(v1::GetServiceRequest { service: value.to_owned() }).await;
+    found.ok().and_then(|it| it.into_inner().service?.spec).is_some_and(|it| it.name == value)
 }
 
 fn checked(given: &[(String, String)]) -> Result<(Filters, Pattern), FilterError> {

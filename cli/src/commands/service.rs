@@ -214,11 +214,16 @@ pub fn print_tasks(
     context: &mut Context<'_>,
 ) -> Result {
     let filters = Filters::new(&args.filters, &["id", "name", "node", "desired-state"])?;
+    // A host name such as db1 may also be the start of another node's ID.
+    let hosts =
+        std::collections::BTreeSet::from_iter(tasks.iter().map(|it| it.node_hostname.clone()));
     tasks.retain(|task| {
         filters.prefix_of("id", &task.id)
             && filters.prefix_of("name", &task.name)
-            && filters
-                .any("node", |node| task.node_hostname == node || task.node_id.starts_with(node))
+            && filters.any("node", |node| {
+                task.node_hostname == node
+                    || (task.node_id.starts_with(node) && !hosts.contains(node))
+            })
             && filters.word("desired-state", docker::task::desired(task.desired_state()))
     });
     docker::task::sort(&mut tasks);

@@ -292,3 +292,16 @@ fn tasks_have_the_requested_user_and_capabilities() {
     task.sh("touch /scratch/x").ok();
     assert_ne!(task.sh("touch /x").code, 0);
 }
+
+#[test]
+fn name_in_a_filter_does_not_select_an_id_that_starts_with_it() {
+    let lab = Lab::cluster("filter-prefix", 1, 0);
+    let host = lab.host(1);
+    lab.serve("web", &[]);
+    let start = &host.cli("service inspect --format {{.ID}} web").ok()[..2];
+    assert_eq!(host.containers(start).len(), 1);
+    lab.serve(start, &["--replicas", "0"]);
+    assert_eq!(host.containers(start).len(), 0);
+    host.weft(&["service", "scale", &format!("{start}=2")]).ok();
+    assert_eq!(host.containers(start).len(), 2);
+}
