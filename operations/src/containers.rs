@@ -13,7 +13,7 @@ use weft_docker_types::{
 use weft_image::name::ImageName;
 use weft_proto::v1;
 
-use crate::{invalid_filter, volumes};
+use crate::{invalid_filter, networks, volumes};
 
 const KEYS: [&str; 15] = [
     "ancestor", "before", "exited", "expose", "health", "id", "is-task", "label", "name",
@@ -23,6 +23,8 @@ const KEYS: [&str; 15] = [
 const STATES: [&str; 7] =
     ["created", "restarting", "running", "removing", "paused", "exited", "dead"];
 const HEALTH: [&str; 4] = ["starting", "healthy", "unhealthy", "none"];
+/// Digits of an ID in lists. No name is the start of so long an ID by chance.
+const SHORT_ID: usize = 12;
 
 /// Seconds and nanoseconds.
 type Created = (i64, i32);
@@ -47,8 +49,9 @@ impl Selection {
         let mut by_name = Vec::new();
         for (key, value) in given {
             let key = key.to_ascii_lowercase();
-            if value.bytes().all(|it| it.is_ascii_hexdigit()) && is_name(client, &key, value).await
-            {
+            let is_ambiguous =
+                value.len() < SHORT_ID && value.bytes().all(|it| it.is_ascii_hexdigit());
+            if is_ambiguous && is_name(client, &key, value).await {
                 by_name.push((key, value.clone()));
             }
         }
@@ -132,9 +135,7 @@ impl Selection {
 /// services of its containers.
 async fn is_name(client: &Client, key: &str, value: &str) -> bool {
     if key == "network" {
-        let found =
-            client.networks().get(v1::GetNetworkRequest { network: value.to_owned() }).await;
-        let spec = found.ok().and_then(|it| it.into_inner().network?.spec);
+        let spec = networks::find(client, value).await.ok().and_then(|(_, it)| it.spec);
         return spec.is_some_and(|it| it.name == value);
     }
     if key != "service" {

@@ -304,4 +304,11 @@ fn name_in_a_filter_does_not_select_an_id_that_starts_with_it() {
     assert_eq!(host.containers(start).len(), 0);
     host.weft(&["service", "scale", &format!("{start}=2")]).ok();
     assert_eq!(host.containers(start).len(), 2);
+
+    let start = &host.cli("network create back").ok()[..2];
+    lab.run("member", &["--network", "back"], &["sleep", "1000"]);
+    let members = || host.cli(&format!("ps -q -f name=member -f network={start}")).ok();
+    assert_ne!(members(), "");
+    host.weft(&["network", "create", start]).ok();
+    assert_eq!(members(), "");
 }
