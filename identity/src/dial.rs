@@ -150,6 +150,8 @@ fn handshake_failed(address: HostPort, error: io::Error) -> ConnectError {
             ConnectError::Clock { address, now: format!("{date} {hour:02}:{minute:02} UTC") }
         }
         // rustls has readable messages for the other reasons.
-        _ => ConnectError::Tls { address, source: error },
+        Some(_) => ConnectError::Tls { address, source: error },
+        // A broken connection says nothing about the server.
+        None => ConnectError::Tcp { address, source: error },
     }
 }

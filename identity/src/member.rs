@@ -6,16 +6,14 @@
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use thiserror::Error;
 use tokio_rustls::TlsConnector;
-use tonic::transport::{Channel, Uri};
-use tower::service_fn;
+use tonic::transport::Channel;
 
 use super::checked::ServerCheck;
 use super::config::{client, finish};
-use super::connect::{KEEPALIVE, endpoint};
+use super::connect::{KEEPALIVE, dialing, endpoint};
 use super::detour::Detours;
 use super::live::LiveIdentity;
 use super::peer::{Peer, Role};
@@ -32,15 +30,15 @@ pub fn member_channel_with(
     live: &LiveIdentity,
     address: &HostPort,
     node_id: &str,
-    detours: impl Fn() -> Detours + Send + 'static,
+    detours: impl Fn() -> Detours + Clone + Send + 'static,
 ) -> Channel {
     let connector = TlsConnector::from(member_client_config(live, node_id));
     let (address, live) = (address.clone(), live.clone());
-    endpoint(&address, KEEPALIVE).connect_with_connector_lazy(service_fn(move |_: Uri| {
+    dialing(&endpoint(&address, KEEPALIVE), move || {
         let (connector, address, live) = (connector.clone(), address.clone(), live.clone());
         let detours = detours();
-        async move { detours.dial(&connector, &address, &live).await.map(TokioIo::new) }
-    }))
+        async move { detours.dial(&connector, &address, &live).await }
+    })
 }
 
 /// Returns the client configuration for calls to another node.

@@ -8,16 +8,14 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::ops::RangeInclusive;
 
 use futures::future::select_ok;
-use hyper_util::rt::TokioIo;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
-use tonic::transport::{Channel, Uri};
-use tower::service_fn;
+use tonic::transport::Channel;
 use weft_model::NodeId;
 
 use super::config::client_config;
-use super::connect::{KEEPALIVE, endpoint};
+use super::connect::{KEEPALIVE, dialing, endpoint};
 use super::dial::{CONNECT_TIMEOUT, handshake, limit_segments};
 use super::live::LiveIdentity;
 use super::peer::Peer;
@@ -29,7 +27,7 @@ pub const SPARED_PORTS: RangeInclusive<u16> = 920..=951;
 /// Like [`channel`](super::channel), from one of [`SPARED_PORTS`].
 pub fn spared_channel(live: &LiveIdentity, address: SocketAddr) -> Channel {
     let (connector, live) = (TlsConnector::from(client_config(live)), live.clone());
-    endpoint(&address.into(), KEEPALIVE).connect_with_connector_lazy(service_fn(move |_: Uri| {
+    dialing(&endpoint(&address.into(), KEEPALIVE), move || {
         let private = live.private_paths().get(&address).map(|(node, at)| (*at, Some(*node)));
         let ways = private.into_iter().chain([(address, None)]).flat_map(|(to, node)| {
             let ports = live.extra_port().into_iter().chain([to.port()]);
@@ -39,9 +37,9 @@ pub fn spared_channel(live: &LiveIdentity, address: SocketAddr) -> Channel {
             select_ok(ways.map(|(to, node)| Box::pin(dial(connector.clone(), to, node))));
         async move {
             let (stream, _) = tokio::time::timeout(CONNECT_TIMEOUT, attempts).await??;
-            io::Result::Ok(TokioIo::new(stream))
+            io::Result::Ok(stream)
         }
-    }))
+    })
 }
 
 /// Connects to a manager. A private address may belong to any machine, so `node` must answer there.

@@ -10,7 +10,7 @@ use tokio_rustls::TlsConnector;
 
 use super::*;
 use crate::config::client_config;
-use crate::connect::{anonymous_channel, bootstrap_channel, channel};
+use crate::connect::{SUSPENDED, anonymous_channel, bootstrap_channel, channel};
 use crate::testing::{Stopped, TestCa};
 use crate::{budget::Shares, serve::KEEPALIVE_INTERVAL};
 
@@ -214,6 +214,23 @@ async fn dropping_the_stream_closes_the_listener() {
     tokio::time::timeout(DEADLINE, waiting).await.unwrap();
     let text = full_message(&call(&lab.channel()).await.unwrap_err());
     assert!(text.contains("cannot connect to 127.0.0.1:"), "{text}");
+}
+
+#[tokio::test]
+async fn failure_of_an_abandoned_attempt_does_not_reach_the_next_call() {
+    let lab = Lab::new(AcceptLimits::default()).await;
+    let front = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let channel = channel(&lab.worker, &front.local_addr().unwrap().into());
+    tokio::select! {
+        _ = call(&channel) => panic!("nobody has answered"),
+        accepted = front.accept() => drop(accepted),
+    }
+    tokio::time::sleep(SUSPENDED).await;
+    tokio::spawn(async move {
+        let (mut client, _) = front.accept().await.unwrap();
+        tokio::io::copy_bidirectional(&mut client, &mut lab.tcp().await).await
+    });
+    call(&channel).await.unwrap();
 }
 
 #[tokio::test]
