@@ -13,7 +13,7 @@ use weft_docker_types::{
 use weft_image::name::ImageName;
 use weft_proto::v1;
 
-use crate::{invalid_filter, networks, volumes};
+use crate::{images, invalid_filter, networks, volumes};
 
 const KEYS: [&str; 15] = [
     "ancestor", "before", "exited", "expose", "health", "id", "is-task", "label", "name",
@@ -85,7 +85,7 @@ impl Selection {
             && self.filters.word("status", &container.status)
             && self.filters.word("health", health(container))
             && self.filters.labels("label", &container.labels)
-            && self.filters.any("ancestor", |image| is_image(container, image))
+            && self.filters.any("ancestor", |image| self.is_image(container, image))
             && self.filters.any("exited", exited)
             && self.filters.any("is-task", |value| boolean(value) == Ok(is_task))
     }
@@ -126,14 +126,31 @@ impl Selection {
         })
     }
 
+    /// Returns whether the container was created from this image, given by name or ID.
+    fn is_image(&self, container: &v1::Container, image: &str) -> bool {
+        let (id, start) = (digits(&container.image_id), digits(image));
+        let name = ImageName::parse(&container.image);
+        container.image == image
+            || !start.is_empty() && self.is_id("ancestor", start, id)
+            || name.is_ok() && name == ImageName::parse(image)
+    }
+
     fn is_id(&self, key: &str, value: &str, id: &str) -> bool {
         id.starts_with(value) && !self.by_name.iter().any(|it| it.0 == key && it.1 == value)
     }
 }
 
-/// Returns whether this node knows a service or network of that name. A worker knows only the
-/// services of its containers.
+fn digits(image_id: &str) -> &str {
+    image_id.strip_prefix("sha256:").unwrap_or(image_id)
+}
+
+/// Returns whether this node knows an image, network or service of that name. A worker knows only
+/// the services of its containers.
 async fn is_name(client: &Client, key: &str, value: &str) -> bool {
+    if key == "ancestor" {
+        let found = images::get(client, "ps", value).await;
+        return found.is_ok_and(|(image, _)| !digits(&image.id).starts_with(value));
+    }
     if key == "network" {
         let spec = networks::find(client, value).await.ok().and_then(|(_, it)| it.spec);
         return spec.is_some_and(|it| it.name == value);
@@ -160,20 +177,6 @@ fn checked(given: &[(String, String)]) -> Result<(Filters, Pattern), FilterError
     filters.check("expose", ports)?;
     let names = filters.pattern("name")?;
     Ok((filters, names))
-}
-
-/// Returns whether the container was created from this image, given by name or ID.
-fn is_image(container: &v1::Container, image: &str) -> bool {
-    let id = &container.image_id;
-    let has_id = |id: &str| !image.is_empty() && id.starts_with(image);
-    let same_name = || {
-        let (name, wanted) = (ImageName::parse(&container.image), ImageName::parse(image));
-        name.is_ok() && name == wanted
-    };
-    container.image == image
-        || has_id(id)
-        || id.strip_prefix("sha256:").is_some_and(has_id)
-        || same_name()
 }
 
 fn one_of(known: &[&str], value: &str) -> Result<(), String> {

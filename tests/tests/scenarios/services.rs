@@ -311,4 +311,11 @@ fn name_in_a_filter_does_not_select_an_id_that_starts_with_it() {
     assert_ne!(members(), "");
     host.weft(&["network", "create", start]).ok();
     assert_eq!(members(), "");
+
+    let start = &host.cli("commit member first").ok()["sha256:".len()..][..8];
+    host.cli("create first true").ok();
+    let made_of = |image| host.cli(&format!("ps -aq -f ancestor={image}")).ok();
+    assert_ne!(made_of(start), "");
+    host.weft(&["commit", "-m", "another", "member", start]).ok();
+    assert_eq!([start, "sha"].map(made_of), ["", ""]);
 }
