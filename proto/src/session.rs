@@ -18,8 +18,9 @@ const BOOT_ID_MAX: usize = 64;
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum FromWorker {
-    /// First message, sent again whenever the description changes.
-    Hello(Hello),
+    /// First message, sent again whenever the description changes. Boxed, because the queue of each
+    /// session has room for dozens of messages.
+    Hello(Box<Hello>),
     Heartbeat,
     /// The node's data plane matches the assignments of this revision.
     Applied(u64),
@@ -77,7 +78,7 @@ impl FromWorker {
     pub fn from_wire(request: &SessionRequest) -> Result<Self, Status> {
         use session_request::Request as Wire;
         match &request.request {
-            Some(Wire::Hello(hello)) => Ok(Self::Hello(hello_of(hello)?)),
+            Some(Wire::Hello(hello)) => Ok(Self::Hello(Box::new(hello_of(hello)?))),
             Some(Wire::Heartbeat(_)) => Ok(Self::Heartbeat),
             Some(Wire::Applied(applied)) => Ok(Self::Applied(applied.revision)),
             Some(Wire::Reports(bytes)) => Reports::from_wire(bytes)

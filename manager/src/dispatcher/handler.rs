@@ -64,7 +64,7 @@ impl<L: StateStore> SessionHandler<L> {
         outbound: mpsc::Sender<ToWorker>,
     ) -> SessionEnd {
         let hello = match timeout(HELLO_WAIT, inbound.recv()).await {
-            Ok(Some(FromWorker::Hello(hello))) => hello,
+            Ok(Some(FromWorker::Hello(hello))) => *hello,
             Ok(Some(
                 FromWorker::Heartbeat
                 | FromWorker::Applied(_)
@@ -243,7 +243,7 @@ impl<L: StateStore> Session<'_, L> {
     ) -> Result<(), SessionEnd> {
         self.registered.heard(Instant::now(), || self.handler.is_away(self.node));
         match message {
-            FromWorker::Hello(hello) => self.describe(hello).await,
+            FromWorker::Hello(hello) => self.describe(*hello).await,
             FromWorker::Heartbeat => {
                 self.write_description().await?;
                 self.write_store().await

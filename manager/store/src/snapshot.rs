@@ -30,6 +30,8 @@ struct Image {
 pub(crate) fn pack(meta: &SnapshotMeta, state: Vec<u8>) -> Result<Bytes, CodecError> {
     let image = Image { meta: meta.clone(), state: Blob(Bytes::from(state)) };
     let body = codec::encode(SNAPSHOT.what, &image)?;
+    // The state of a large cluster has tens of megabytes.
+    drop(image);
     Ok(Bytes::from(sealed(&body)))
 }
 

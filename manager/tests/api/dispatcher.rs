@@ -179,7 +179,7 @@ impl Worker {
     async fn hello_as(&self, boot_id: &str, description: NodeDescription) {
         let (boot_id, raft_incarnation) = (boot_id.to_owned(), Some("0123".into()));
         let hello = Hello { description, boot_id, raft_incarnation };
-        self.say(FromWorker::Hello(hello)).await;
+        self.say(FromWorker::Hello(Box::new(hello))).await;
     }
 
     /// Returns whether the answer is a welcome, and how long it took.

@@ -150,7 +150,7 @@ impl Worker {
             DispatcherServiceClient::new(session_channel(&self.identity, &manager.into()))
                 .max_decoding_message_size(usize::MAX);
         let mut down = timeout(WELCOME_DEADLINE, client.session(requests)).await??.into_inner();
-        send(FromWorker::Hello(self.hello.clone()))?;
+        send(FromWorker::Hello(Box::new(self.hello.clone())))?;
         timeout(WELCOME_DEADLINE, down.message()).await??;
         let mut heartbeat = tokio::time::interval(Duration::from_secs(1));
         heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -161,7 +161,7 @@ impl<D: Dial> Session<D> {
             boot_id: self.boot.clone(),
             raft_incarnation: self.raft_incarnation.borrow_and_update().clone(),
         };
-        send(&pipe.up, FromWorker::Hello(hello.clone())).await?;
+        send(&pipe.up, FromWorker::Hello(Box::new(hello.clone()))).await?;
         let mut reports = self.reports.changes();
         let mut acks = AckTracker::default();
         let mut sent = SentReports::default();
@@ -193,7 +193,7 @@ impl<D: Dial> Session<D> {
                     if changed.is_err() || hello.description != next {
                         return Ok(());
                     }
-                    send(&pipe.up, FromWorker::Hello(hello.clone())).await?;
+                    send(&pipe.up, FromWorker::Hello(Box::new(hello.clone()))).await?;
                 }
                 _ = self.raft_incarnation.changed() => return Ok(()),
             }
