@@ -263,7 +263,7 @@ impl MembershipStore {
     /// If they cannot be written; the previous ones are kept.
     pub fn save_identity(&self, identity: &Identity) -> Result<(), StoreError> {
         let _stored = self.stored();
-        store::save(&self.identity(), identity, &self.cipher)
+        file::blocking(|| store::save(&self.identity(), identity, &self.cipher))
     }
 
     /// Rewrites the certificate's key with the current data key.
@@ -272,7 +272,8 @@ impl MembershipStore {
         let directory = self.identity();
         let identity = store::load(&directory, &self.cipher).map_err(io::Error::other)?;
         identity.map_or(Ok(()), |identity| {
-            store::save(&directory, &identity, &self.cipher).map_err(io::Error::other)
+            file::blocking(|| store::save(&directory, &identity, &self.cipher))
+                .map_err(io::Error::other)
         })
     }
 

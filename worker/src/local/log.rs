@@ -130,7 +130,7 @@ impl Log {
         failpoint!("local.log.append");
         if let Err(source) = self.file.write_all(&record) {
             // A partial record must not precede the next one.
-            self.broken = self.cut().is_err();
+            self.broken = file::blocking(|| self.cut()).is_err();
             return Err(self.error("cannot write", source));
         }
         failpoint!("local.log.sync");
@@ -154,12 +154,12 @@ impl Log {
     /// # Errors
     /// If the disk fails. Either the old file stays in use, or the log accepts no more entries.
     pub fn rewrite(&mut self, state: &State) -> Result<(), LogError> {
-        let (file, bytes) =
-            self.write_next(state).map_err(|source| self.error("cannot rewrite", source))?;
+        let (file, bytes) = file::blocking(|| self.write_next(state))
+            .map_err(|source| self.error("cannot rewrite", source))?;
         let length = bytes.len() as u64;
         self.copy = Copy::of(&self.path, &bytes);
         (self.file, self.length, self.snapshot) = (file, length, length);
-        let renamed = sync_directory(&self.path);
+        let renamed = file::blocking(|| sync_directory(&self.path));
         // Without the sync, a crash may restore the old file and lose later entries.
         self.broken = renamed.is_err();
         renamed.map_err(|source| self.error("cannot rewrite", source))

@@ -12,6 +12,7 @@ use std::{
 use tokio::sync::OwnedMutexGuard;
 use weft_model::Rejected;
 use weft_model::spec::{Mount, check_volume_driver, check_volume_name};
+use weft_proto::file::blocking;
 use weft_worker_runtime::volumes::{self, ANONYMOUS, Locked, Record, Volume, Volumes, failed};
 
 pub use lookup::{Details, Listed};
@@ -154,9 +155,9 @@ impl VolumeDrivers {
         let global = lookup::is_global(&plugin).await;
         let record = Record::of_plugin(plugin.name(), global, labels, options);
         if known.is_some() {
-            return Ok(self.0.volumes.replace(name, &record)?);
+            return Ok(blocking(|| self.0.volumes.replace(name, &record))?);
         }
-        self.0.volumes.create_new(name, &record)?;
+        blocking(|| self.0.volumes.create_new(name, &record))?;
         check_driver(&self.0.volumes.get(name)?, &plugin)
     }
 
@@ -167,7 +168,7 @@ impl VolumeDrivers {
         }
         let Some((volume, _)) = self.search(name).await else { return Ok(()) };
         let record = Record::of_plugin(&volume.driver, volume.global, &Pairs::new(), &Pairs::new());
-        Ok(self.0.volumes.create_new(name, &record)?)
+        Ok(blocking(|| self.0.volumes.create_new(name, &record))?)
     }
 
     /// Removes a volume of any driver, and returns the bytes of its local files. With `force`, this

@@ -33,7 +33,7 @@ impl PluginMount {
             sync(directory.parent().unwrap_or(directory))?;
             file::replace(path, &serde_json::to_vec(self)?)
         };
-        save().map_err(failed("write", path))
+        file::blocking(save).map_err(failed("write", path))
     }
 }
 

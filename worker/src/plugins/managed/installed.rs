@@ -121,7 +121,8 @@ impl Installed {
         let directory = &self.paths.directory;
         fs::create_dir_all(directory)?;
         weft_proto::file::replace(&directory.join(RECORD), &serde_json::to_vec(&record)?)?;
-        fs::File::open(directory.parent().unwrap_or(directory))?.sync_all()?;
+        let parent = fs::File::open(directory.parent().unwrap_or(directory))?;
+        weft_proto::file::blocking(|| parent.sync_all())?;
         *lock(&self.record) = record;
         Ok(())
     }
