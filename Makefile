@@ -48,7 +48,7 @@ test: root setup-lab ## Run the tests (as root; T=FILTER for some of them)
 	$(CARGO) nextest run --workspace $(T) </dev/null
 
 soak: root setup-lab setup-deb ## Run the long tests as well
-	WEFT_SOAK=1 $(CARGO) nextest run --workspace --profile soak --run-ignored all $(T) </dev/null
+	WEFT_SOAK=1 $(CARGO) nextest run --workspace --profile soak --cargo-profile soak --run-ignored all $(T) </dev/null
 
 root:
 	@[ "$$(id -u)" = 0 ] || { echo "error: tests and labs create network namespaces and need root" >&2; exit 1; }
