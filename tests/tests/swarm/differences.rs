@@ -5,7 +5,7 @@ use crate::{
         Command::{self, *},
         Fault, Mode,
     },
-    pair::{Outcome, Step, sum},
+    pair::{Node, Outcome, Step, sum},
 };
 
 pub struct Difference {
@@ -19,6 +19,7 @@ pub struct Difference {
 
 const THREE: Command = Create(Mode::Replicated(3), "");
 const STOP_FIRST: &str = "stop-first";
+const CONSTRAINED: &str = "--constraint node.labels.fit==yes";
 
 /// Returns whether Weft has left all tasks as they were.
 fn untouched(step: &Step) -> bool {
@@ -30,6 +31,13 @@ fn keeps_what_swarm_stops(step: &Step) -> bool {
         && (step.weft.code, step.weft.update()) == (step.swarm.code, step.swarm.update())
         && untouched(step)
         && sum(step.swarm.kept) < sum(step.before)
+}
+
+/// Returns whether Swarm rejects the completed tasks of a job on the command's node.
+pub fn excludes_a_node_from_a_job(step: &Step) -> bool {
+    let (Label(node, _) | Availability(node, _)) = step.command else { return false };
+    step.nodes[node - 1] == Node { availability: "active", labelled: false }
+        && step.service.as_ref().is_some_and(|service| service.job && service.constrained)
 }
 
 pub const DIFFERENCES: &[Difference] = &[
@@ -135,6 +143,47 @@ pub const DIFFERENCES: &[Difference] = &[
                 && step.weft.service.as_ref().is_some_and(|service| service.job)
                 && step.has_same_spec()
                 && step.weft.completed < step.swarm.completed
+        },
+    },
+    Difference {
+        case: "a node with completed tasks of a job stops meeting its constraints",
+        example: &[Create(Mode::ReplicatedJob(3), CONSTRAINED), Label(3, false)],
+        explains: |step| {
+            excludes_a_node_from_a_job(step)
+                && step.has_same_spec()
+                && step.weft.completed == 0
+                && step.swarm.completed > 0
+        },
+    },
+    Difference {
+        case: "a node becomes eligible for a global job that has completed",
+        example: &[
+            Availability(3, "drain"),
+            Create(Mode::GlobalJob, ""),
+            Availability(3, "active"),
+        ],
+        explains: |step| {
+            matches!(step.command, Availability(_, "active") | Label(_, true))
+                && step.service.as_ref().is_some_and(|service| service.job && service.global)
+                && step.has_same_spec()
+                && (step.weft.completed, step.swarm.completed) == (1, 0)
+        },
+    },
+    Difference {
+        case: "a paused node stops meeting the constraints of its tasks",
+        example: &[
+            Create(Mode::Replicated(3), CONSTRAINED),
+            Availability(3, "pause"),
+            Label(3, false),
+        ],
+        explains: |step| {
+            let Label(node, false) = step.command else { return false };
+            let mut others = step.before;
+            others[node - 1] = 0;
+            step.nodes[node - 1].availability == "pause"
+                && step.service.as_ref().is_some_and(|service| service.constrained)
+                && step.has_same_spec()
+                && (step.weft.kept, step.swarm.kept) == (others, step.before)
         },
     },
 ];

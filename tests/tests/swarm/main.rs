@@ -47,6 +47,10 @@ fn random_commands_have_the_same_outcome() {
                 };
                 println!("  intended: {}", known.case);
             }
+            if differences::excludes_a_node_from_a_job(&step) {
+                println!("  Swarm may repeat tasks of the job at any later step");
+                break;
+            }
             if ["updating", "rollback_started"].contains(&step.swarm.update()) || !pair.align() {
                 println!("  the update is stuck, or the clusters have no like nodes");
                 break;
