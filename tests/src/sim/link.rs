@@ -198,6 +198,9 @@ impl Links {
     fn up(&self, link: u64, message: FromWorker) {
         let at = self.2.now() + self.1.stream_delay();
         if let Some(link) = self.lock().get_mut(&link) {
+            if let FromWorker::Reports(sent) = &message {
+                link.tracker.report(&link.received, &sent.reports);
+            }
             link.up.push(at, message);
         }
     }

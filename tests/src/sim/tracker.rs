@@ -7,8 +7,9 @@ use std::{
 };
 
 use weft_model::{
-    Assignments, AttachmentId, NetworkId, NodeId,
+    Assignments, AttachmentId, Desired, NetworkId, NodeId, TaskState,
     assignments::{Item, Key},
+    command::TaskReport,
     schema::{self, Level},
 };
 use weft_proto::convert::session::AssignmentsUpdate;
@@ -132,6 +133,21 @@ impl AssignmentTracker {
         inner.receive(known);
     }
 
+    /// Checks that a daemon that restarts with the `known` assignments would start no released task.
+    pub(super) fn report(&self, known: &Assignments, reports: &[TaskReport]) {
+        for report in reports.iter().filter(|it| it.released && it.exit_code.is_none()) {
+            if let Some(Item::Task(task)) = known.items.get(&Key::Task(report.task))
+                && task.desired == Desired::Running
+                && task.status.state <= TaskState::Preparing
+            {
+                let inner = self.lock();
+                inner
+                    .trace
+                    .violated(&inner.name, format!("task {} is released, but may start", task.id));
+            }
+        }
+    }
+
     pub(super) fn set_level(&self, level: Level) {
         self.lock().level = level;
     }
@@ -159,12 +175,12 @@ impl AssignmentTracker {
         self.lock().changes
     }
 
-    /// A poisoned lock is safe to use: no change can panic halfway.
     /// Returns the facts that hold in all assignments that may be in effect.
     pub(super) fn common(&self) -> Facts {
         self.lock().common.clone()
     }
 
+    /// A poisoned lock is safe to use: no change can panic halfway.
     fn lock(&self) -> MutexGuard<'_, Inner> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

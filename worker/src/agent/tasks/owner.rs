@@ -99,6 +99,9 @@ impl TaskOwner<'_> {
                 }
                 Phase::Exited(exit) => return self.outcome(exit),
                 Phase::Failed { reason } => return TaskOutcome::failed(reason),
+                Phase::Created | Phase::Starting if self.task.status.state.is_final() => {
+                    return TaskOutcome::failed(&self.task.status.error);
+                }
                 // Partly created: start over with the same addresses.
                 Phase::Created | Phase::Starting => {
                     if let Err(error) = runtime.remove(&driver.id).await {
@@ -194,7 +197,7 @@ impl TaskOwner<'_> {
     }
 
     /// Reports the container's end, releases its networks, and reports the release.
-    async fn end(self, end: TaskOutcome) {
+    async fn end(mut self, end: TaskOutcome) {
         let context = &self.driver.context;
         context.health.forget(self.task.id);
         let mut ended = task_report(self.task.id, end.state, end.message);
@@ -205,6 +208,13 @@ impl TaskOwner<'_> {
         self.driver.disconnect().await;
         while !self.driver.release().await {
             tokio::time::sleep(RETRY).await;
+        }
+        // Without an exit code, only the saved assignments keep the next daemon from starting the
+        // task again, with addresses that are free by then.
+        let may_start =
+            |task: &Task| task.desired == Desired::Running && !task.status.state.is_final();
+        while ended.exit_code.is_none() && self.is(may_start) {
+            self.changed().await;
         }
         report(self.reports, TaskReport { released: true, ..ended });
     }
