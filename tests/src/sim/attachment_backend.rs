@@ -26,6 +26,8 @@ const MANAGER_TIMEOUT: Duration = Duration::from_secs(3);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 /// Delay between two attempts.
 const RETRY: Duration = Duration::from_millis(200);
+/// Inverse probability that the answer to an attachment is lost.
+const LOST: u32 = 20;
 
 pub(super) struct SimAttachmentBackend {
     pub(super) machine: Machine,
@@ -35,6 +37,15 @@ pub(super) struct SimAttachmentBackend {
 }
 
 impl SimAttachmentBackend {
+    /// Loses some answers, and notices that after the client has repeated its call.
+    async fn deliver(&self, ask: &LeaderRequest) -> Result<(), Status> {
+        if !matches!(ask, LeaderRequest::Attach(_)) || !self.machine.lock().random_fault(LOST) {
+            return Ok(());
+        }
+        tokio::time::sleep(MANAGER_TIMEOUT * 2).await;
+        Err(Status::unavailable("the answer was lost"))
+    }
+
     fn call(&self, ask: &LeaderRequest) -> Call {
         let node = self.node;
         match ask {
@@ -86,7 +97,7 @@ impl AttachmentBackend for SimAttachmentBackend {
                 let message =
                     |call| Message::Api { call, client: self.host, hops: 0, body: self.call(ask) };
                 match self.net.ask(self.host, manager, message).answer(MANAGER_TIMEOUT).await {
-                    Some(Answer::Api(Ok(_))) => return Ok(()),
+                    Some(Answer::Api(Ok(_))) => return self.deliver(ask).await,
                     Some(Answer::Api(Err(status))) if !is_retryable(status.code()) => {
                         return Err(status);
                     }

@@ -126,10 +126,11 @@ impl AttachmentManager {
                 let AttachmentRequest { network, aliases, service, addresses, .. } = request;
                 let (id, name) = (intent.id.to_string(), intent.name.clone());
                 let ask = AttachForeignRequest { id, network, name, aliases, service, addresses };
-                self.backend
-                    .ask(&LeaderRequest::Attach(ask))
-                    .await
-                    .map_err(AttachError::Managers)?;
+                let answer = self.backend.ask(&LeaderRequest::Attach(ask)).await;
+                // If only the answer was lost, a retry may have reported success already.
+                if self.store.get(intent.id).is_none_or(|it| it.phase != Progress::Attached) {
+                    answer.map_err(AttachError::Managers)?;
+                }
             }
             self.wait_ready(&intent).await
         };
@@ -238,7 +239,10 @@ impl AttachmentManager {
                     // The reconciler publishes the names of these assignments a moment later.
                     let mut status = self.context.reconciler.status();
                     let _ = status.wait_for(|status| status.seen >= now.revision).await;
-                    return Ok(());
+                    // The first call may have given up meanwhile.
+                    if self.store.get(id).is_some_and(|it| it.phase != Progress::Leaving) {
+                        return Ok(());
+                    }
                 }
                 tokio::select! {
                     changed = assigned.changed() => if changed.is_err() { return Ok(()) },
