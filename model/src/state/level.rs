@@ -26,6 +26,8 @@ const DEVICES: Level = 2;
 const SECRETS: Level = 1;
 /// Level from which an unreachable manager can be demoted however many others are unreachable.
 pub(super) const DEMOTION_OF_UNREACHABLE: Level = 1;
+/// Level from which a promotion clears the Raft store that is recorded for the node.
+pub(super) const PROMOTION_FORGETS_STORE: Level = 2;
 /// Level from which the tasks behind every VIP drain, and their replacements wait for a listener.
 const VIP_HANDOVER: Level = 1;
 /// Level from which assignments mark the tasks of silent nodes.

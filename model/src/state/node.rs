@@ -2,7 +2,11 @@
 
 use std::sync::Arc;
 
-use super::{State, expect_version, level::DEMOTION_OF_UNREACHABLE, not_found};
+use super::{
+    State, expect_version,
+    level::{DEMOTION_OF_UNREACHABLE, PROMOTION_FORGETS_STORE},
+    not_found,
+};
 use crate::{
     command::{Applied, Command, Force, NewNode},
     id::{NodeId, TaskId},
@@ -82,10 +86,13 @@ impl State {
         if demoted && !(is_away(node) && self.level >= DEMOTION_OF_UNREACHABLE) {
             self.check_quorum_without(node)?;
         }
+        // A hello that the demotion has overtaken may have recorded the former store again.
+        let promoted = (node.spec.role, spec.role) == (Role::Worker, Role::Manager);
+        let forgets = demoted || promoted && self.level >= PROMOTION_FORGETS_STORE;
         self.change_node(id, |node| {
             node.spec = spec.clone();
             // The store of a demoted manager is deleted; a new one has a new incarnation.
-            if demoted {
+            if forgets {
                 node.raft_incarnation = None;
             }
         })
