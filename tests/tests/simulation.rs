@@ -83,7 +83,7 @@ const MUST_ROLL_OUT: [&str; 20] = [
 /// Runs a seed in a separate process, and returns its output and whether it succeeded.
 fn run(seed: u64) -> (String, bool) {
     let own = std::env::current_exe().expect("this program has a path");
-    // A soak gives the seeds only the time that the labs leave.
+    // In a soak, the seeds should not delay the labs.
     let output = Command::new("nice")
         .args(["-n", if weft_tests::soak() { "19" } else { "0" }])
         .arg(own)

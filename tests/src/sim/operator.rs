@@ -22,7 +22,7 @@ use super::{
     daemon::Slots,
     disk::Disk,
     expected::NodeEntry,
-    ids::{HostId, host_name},
+    ids::{HostId, address, host_name},
     message::Call,
 };
 
@@ -75,7 +75,7 @@ impl Operator {
         let managers = nodes.values().filter(|node| node.role == Role::Manager).count();
         let drained =
             nodes.values().filter(|node| node.availability == Availability::Drain).count();
-        let may_demote = managers > usize::from(MANAGERS);
+        let may_demote = managers > usize::from(MANAGERS) && self.all_know_another_manager(host);
         match (self.caller.random.random_range(0..10), node.role, node.availability) {
             (0..=3, Role::Worker, _) if managers < MANAGERS_MAX => {
                 self.set_role(host, Role::Manager).await;
@@ -91,6 +91,14 @@ impl Operator {
             (8 | 9, Role::Manager, _) if may_demote => self.replace_manager(host, node).await,
             _ => self.caller.rotate_key(host, node.node).await,
         }
+    }
+
+    /// A node that knows none of the managers has to join again, as the guide on nodes says.
+    fn all_know_another_manager(&self, than: HostId) -> bool {
+        let mut others = self.caller.expected.entries().nodes;
+        others.retain(|host, node| *host != than && node.role == Role::Manager);
+        let mut members = self.machines.iter().filter_map(|(disk, _)| disk.member());
+        members.all(|member| others.keys().any(|host| member.managers.contains(&address(*host))))
     }
 
     async fn set_role(&mut self, host: HostId, role: Role) {
