@@ -12,6 +12,10 @@ answers() {
 process() { weft inspect --format '{{.State.Pid}}' web; }
 limited() { grep -qx 67108864 "/sys/fs/cgroup$(cut -d: -f3 "/proc/$first/cgroup")/memory.max"; }
 same() { wait_for 60 weft info >/dev/null && wait_for 60 answers 8080 && [ "$(process)" = "$first" ] && limited; }
+# In the static busybox of Debian 11, only nslookup can resolve names.
+reached() {
+  weft exec site.1 ping -c 1 "$(weft exec site.1 nslookup -type=a 1.site | sed -n 's/^Address: //p')"
+}
 logged() { journalctl -t site | grep -q response:200; }
 install_package() { apt-get install -y --reinstall "$package" >/root/apt.log 2>&1 || { cat /root/apt.log; return 1; }; }
 
@@ -86,7 +90,7 @@ weft network create -d overlay front
 weft service create -q --name site --network front -p 8081:80 --log-driver journald --log-opt tag=site \
   "$image" httpd -f -v -h /www
 wait_for 60 answers 8081
-wait_for 60 weft exec site.1 ping -c 1 1.site
+wait_for 60 reached
 wait_for 60 logged
 echo "a service answers on its published port and logs to the journal"
 apt-get purge -y weft >/root/apt.log 2>&1
