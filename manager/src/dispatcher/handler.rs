@@ -210,14 +210,17 @@ impl<L: StateStore> Session<'_, L> {
 
     /// Writes the worker's description, and that it is connected.
     async fn describe(&mut self, hello: Hello) -> Result<(), SessionEnd> {
-        let role = self.handler.member(self.node)?;
         self.store.clone_from(&hello.raft_incarnation);
         self.description.clone_from(&hello.description);
-        // A worker that was just demoted may still report its old store.
-        let raft_incarnation = hello.raft_incarnation.filter(|_| role == Role::Manager);
-        let id = self.node;
+        let (id, state) = (self.node, self.handler.state_store.view());
+        let node = state.node(id).ok_or(SessionEnd::NotMember { node: id })?;
+        // A worker that was just demoted may still report its old store. A store that the state has
+        // is not written again, because a demotion that forgets it may be ahead in the log.
+        let is_new = node.spec.role == Role::Manager && node.raft_incarnation != self.store;
+        let raft_incarnation = hello.raft_incarnation.filter(|_| is_new);
         let message = "connected".to_owned();
-        let mut commands = displacements(&self.handler.state_store.view(), id, &hello.description);
+        let mut commands = displacements(&state, id, &hello.description);
+        drop(state);
         commands.extend([
             Command::DescribeNode { id, description: hello.description, raft_incarnation },
             Command::SetNodeState { id, state: NodeState::Ready, message },

@@ -243,6 +243,23 @@ async fn hello_that_a_demotion_overtakes_does_not_bind_the_next_store() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn hello_does_not_bring_back_the_store_that_a_demotion_forgets() {
+    let fixture = Fixture::new();
+    let store = || fixture.store.view().node(WORKER).unwrap().raft_incarnation.clone();
+    fixture.store.set_roles(&[Role::Manager]);
+    drop(fixture.connected().await);
+    assert_eq!(store().as_deref(), Some("0123"));
+    let stall = fixture.store.disk.lock().await;
+    let mut worker = fixture.connect(16);
+    worker.hello_as("boot", description(WORKER)).await;
+    tokio::time::sleep(Duration::from_millis(1)).await;
+    fixture.store.set_roles(&[Role::Worker]);
+    drop(stall);
+    assert!(worker.welcomed().await.0);
+    assert_eq!(store(), None);
+}
+
+#[tokio::test(start_paused = true)]
 async fn slow_write_of_the_manager_is_no_silence_of_the_node() {
     let fixture = Fixture::new();
     let (worker, ..) = fixture.connected().await;
