@@ -261,6 +261,11 @@ fn driver_assigns_the_addresses_of_a_local_network() {
     host.cli("rm -f two").ok();
     driver.holds("address address address address pool pool");
 
+    // A release that the daemon has not recorded is repeated after its start. The removal of a
+    // network waits for all records.
+    host.cli("network create --ipam-driver mesh green").ok();
+    host.cli("network rm green").ok();
+
     // A driver without a memory asks for a replay.
     let before = driver.read("held");
     host.stop();

@@ -177,9 +177,11 @@ fn manual_changes_are_repaired_and_foreign_objects_remain() {
         });
         eprintln!("{change}: repaired in {:?}", start.elapsed());
         // The daemon must have repaired something, or the change had no effect.
-        let now = repairs();
-        assert!(now > counted, "nothing was repaired after `{change}`");
-        counted = now;
+        // It publishes the count at the end of the round.
+        counted = eventually(&format!("a repair is counted after `{change}`"), REPAIR, || {
+            let now = repairs();
+            if now > counted { Ok(now) } else { Err(format!("still {now}")) }
+        });
     }
     host.sh("ip link show br-theirs && ip route show 192.0.2.0/24 && ip rule")
         .prints(&["via 10.99.0.254", "lookup 77"]);
