@@ -63,7 +63,11 @@ fn every_part_of_the_api_of_earlier_releases_is_still_there() {
         std::fs::write(file, lines.collect::<String>()).unwrap();
     }
     let mut lost = Vec::new();
-    let recorded = [include_str!("schema/0.1.0.txt"), include_str!("schema/0.2.0.txt")];
+    let recorded = [
+        include_str!("schema/0.1.0.txt"),
+        include_str!("schema/0.2.0.txt"),
+        include_str!("schema/0.3.0.txt"),
+    ];
     for line in recorded.into_iter().flat_map(str::lines) {
         let mut words = line.split(' ');
         let name = words.next().unwrap();
