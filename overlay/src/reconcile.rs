@@ -13,11 +13,13 @@ use crate::kernel::state::{self, Flows, Integrity, Key, Netns, Object, Op, Table
 use crate::kernel::{HostLook, Kernel, KernelError, Look, Observation, SandboxLook};
 use crate::plan::{lost_connections, plan};
 
+mod baseline;
 mod known_vips;
 mod on_demand;
 mod report;
 mod service;
 
+use baseline::Baseline;
 use known_vips::KnownVips;
 use on_demand::UsedAddresses;
 use report::affected;
@@ -55,6 +57,7 @@ enum Depth {
 pub struct KernelReconciler<K> {
     kernel: K,
     settled: BTreeMap<String, SandboxInputs>,
+    baseline: Option<Baseline>,
     /// Failed operations that no later plan would contain: flows are not observed.
     unfinished: Vec<Op>,
     known_vips: KnownVips,
@@ -69,7 +72,7 @@ impl<K: Kernel> KernelReconciler<K> {
     /// Creates a reconciler that has not observed anything yet.
     pub fn new(kernel: K) -> Self {
         let (settled, unfinished, known_vips, used, touched, lost) = Default::default();
-        Self { kernel, settled, unfinished, known_vips, used, touched, lost }
+        Self { kernel, settled, baseline: None, unfinished, known_vips, used, touched, lost }
     }
 
     /// Includes sandboxes in the next reconciliation, because something other than their nftables
@@ -93,6 +96,7 @@ impl<K: Kernel> KernelReconciler<K> {
         let mut report = Report::default();
         let mut left = ROUNDS;
         let mut opened = false;
+        let (mut baseline, mut applied) = (self.baseline.take(), None);
         self.unfinished.extend(lost_connections(desired, &mut self.lost));
         // An incomplete state leaves unknown elements in place.
         let is_complete = completeness == Completeness::Complete;
@@ -110,7 +114,14 @@ impl<K: Kernel> KernelReconciler<K> {
             } else {
                 on_demand::stale_blocks(desired, &seen.state)
             };
-            let mut ops = plan(&wanted, seen.state, completeness);
+            // Later attempts also see the effects of the first.
+            let drift = baseline.take().map(|it| it.drift(&self.settled, desired, &seen));
+            let wanted = &*applied.insert(wanted);
+            let mut ops = plan(wanted, seen.state, completeness);
+            if let Some(drift) = drift {
+                report.repaired =
+                    ops.iter().filter(|op| drift.is_repaired_by(op)).cloned().collect();
+            }
             ops.extend(blocks);
             ops.append(&mut self.unfinished);
             if ops.is_empty() {
@@ -122,7 +133,7 @@ impl<K: Kernel> KernelReconciler<K> {
             let opens = ops.iter().any(opens_namespace)
                 || seen.facts.big_tcp.is_undecided() && ops.iter().any(adds_vxlan);
             report.failed = self.apply(&ops);
-            report.affected = affected(&report.failed, &wanted);
+            report.affected = affected(&report.failed, wanted);
             // A later attempt at direct connections might end those of a node that is back.
             let unseen = |failure: &&Failure| match failure.op.object {
                 Object::Flows(flows) => !matches!(flows, Flows::Direct { .. }),
@@ -142,6 +153,8 @@ impl<K: Kernel> KernelReconciler<K> {
                 break;
             }
         }
+        self.baseline =
+            applied.filter(|_| report.is_settled()).map(|it| Baseline::new(it.state, completeness));
         self.touched.clear();
         if is_complete {
             self.known_vips.retain(|key| desired.sandboxes.contains_key(key));
@@ -177,6 +190,7 @@ impl<K: Kernel> KernelReconciler<K> {
     /// Removes all objects of this node from the host, including our tables and our rules in other
     /// tables. Kernel parameters keep their values.
     pub fn clear(&mut self) -> Report {
+        self.baseline = None;
         let host = Some(HostLook { thorough: true, ..HostLook::default() });
         let look = Look { host, sandboxes: BTreeMap::new() };
         let mut report = Report::default();

@@ -147,10 +147,8 @@ impl SandboxInputs {
     /// Returns what such a sandbox has, given what it should have: without its VIPs, and without
     /// kernel parameters, as if it had been observed.
     pub(crate) fn present(&self, wanted: &Objects) -> Objects {
-        let is_same = |object: &Object| match object {
-            Object::Element(it) => !vip::SETS.contains(&it.set) && !vip::DRAINING.contains(&it.set),
-            other => !matches!(other, Object::Sysctl(..)),
-        };
+        let is_same =
+            |object: &Object| !vip::is_element(object) && !matches!(object, Object::Sysctl(..));
         let same = wanted.iter().filter(|(_, object)| is_same(object));
         let mut present: Objects =
             same.map(|(key, object)| (key.clone(), object.clone())).collect();

@@ -11,7 +11,12 @@ use crate::names::{SLOTS, stable_hash};
 pub(crate) const SETS: [Set; 6] =
     [Set::Vips4, Set::Vips6, Set::Only4, Set::Only6, Set::Backends4, Set::Backends6];
 
-pub(super) const DRAINING: [Set; 2] = [Set::DrainingBackends4, Set::DrainingBackends6];
+const DRAINING: [Set; 2] = [Set::DrainingBackends4, Set::DrainingBackends6];
+
+/// Returns whether an object stands for a VIP or one of its backends.
+pub(crate) fn is_element(object: &Object) -> bool {
+    matches!(object, Object::Element(it) if SETS.contains(&it.set) || DRAINING.contains(&it.set))
+}
 
 /// Adds the elements of these VIPs. A VIP without backends stays in the set of VIPs, so that
 /// connections are refused instead of timing out.

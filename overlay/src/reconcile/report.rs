@@ -10,6 +10,8 @@ use crate::kernel::state::{Field, Netns, Object, Op};
 pub struct Report {
     /// Executed operations in their order, failed ones included.
     pub executed: Vec<Op>,
+    /// Those of them that undid changes of other programs.
+    pub repaired: Vec<Op>,
     /// Failed operations whose effect is still missing.
     pub failed: Vec<Failure>,
     /// Namespaces that could not be observed: the host (`None`) or sandboxes, by key.

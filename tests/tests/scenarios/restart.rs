@@ -164,9 +164,10 @@ fn manual_changes_are_repaired_and_foreign_objects_remain() {
             info.lines().find_map(|line| line.trim().strip_prefix("Repairs: ").map(str::to_owned));
         line.expect("weft info shows the repairs").parse().expect("a number")
     };
-    let counts_as_repair = |change: &str| {
-        let counted = repairs();
+    let mut counted = repairs();
+    for change in &changes_by_hand {
         host.sh(change).ok();
+        let start = std::time::Instant::now();
         eventually(&format!("repaired after `{change}`"), REPAIR, || {
             if client.ping(&far).is_ok() && equal_except_index(&before.changes(&host.snapshot())) {
                 Ok(())
@@ -174,12 +175,13 @@ fn manual_changes_are_repaired_and_foreign_objects_remain() {
                 Err(format!("{:#?}", before.changes(&host.snapshot())))
             }
         });
-        repairs() > counted
-    };
-    for change in &changes_by_hand {
-        // Without a count, the change had no effect. But a round that also applies new input, such
-        // as the first measured path MTU, cannot tell repairs from it and counts none.
-        assert!((0..2).any(|_| counts_as_repair(change)), "nothing was repaired after `{change}`");
+        eprintln!("{change}: repaired in {:?}", start.elapsed());
+        // The daemon must have repaired something, or the change had no effect.
+        // It publishes the count at the end of the round.
+        counted = eventually(&format!("a repair is counted after `{change}`"), REPAIR, || {
+            let now = repairs();
+            if now > counted { Ok(now) } else { Err(format!("still {now}")) }
+        });
     }
     host.sh("ip link show br-theirs && ip route show 192.0.2.0/24 && ip rule")
         .prints(&["via 10.99.0.254", "lookup 77"]);

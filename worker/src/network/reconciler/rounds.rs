@@ -94,7 +94,6 @@ impl<K: HostKernel> Loop<K> {
                 faults.follow(&seen.assignments, &indexed, &desired).await;
             }
             let unchanged = settled.take().filter(|settled| settled.desired == desired);
-            let same = unchanged.is_some();
             let known =
                 unchanged.filter(|it| cause == Cause::Assignments && it.source == seen.source);
             let began = Instant::now();
@@ -121,11 +120,6 @@ impl<K: HostKernel> Loop<K> {
                 );
             }
             dropped = report.foreign_drop;
-            let repaired = if same { report.executed.len() } else { 0 };
-            if repaired > 0 {
-                let first = report.executed.first().map(ToString::to_string).unwrap_or_default();
-                tracing::info!(objects = repaired, first, "restored changed kernel objects");
-            }
             self.publish_names(&seen, view, &services);
             if seen.source != Source::None {
                 self.serve_routes(&seen, &indexed, cause == Cause::Timer).await;
@@ -133,10 +127,10 @@ impl<K: HostKernel> Loop<K> {
             let sandbox_errors = SandboxErrors::new(&desired, &report, |id| {
                 view.network_name(id.parse().ok()?).cloned()
             });
-            self.note_repairs(if same { &report.executed } else { &[] });
-            self.publish_status(&seen, &report, &sandbox_errors, repaired, began.elapsed());
+            self.note_repairs(&report.repaired);
+            self.publish_status(&seen, &report, &sandbox_errors, began.elapsed());
             let wait = if report.is_settled() {
-                let report = Report { executed: Vec::new(), ..report };
+                let report = Report { executed: Vec::new(), repaired: Vec::new(), ..report };
                 settled = Some(Settled { desired, source: seen.source, report });
                 retry.reset();
                 let status = self.status_sender.borrow();
@@ -182,6 +176,9 @@ impl<K: HostKernel> Loop<K> {
 
     /// Records restored objects, and warns when another program keeps changing the same one.
     fn note_repairs(&mut self, repaired: &[Op]) {
+        if let Some(first) = repaired.first().map(ToString::to_string) {
+            tracing::info!(objects = repaired.len(), first, "restored changed kernel objects");
+        }
         let before = self.repairs.contested().is_some();
         let repaired = repaired.iter().map(ToString::to_string).collect();
         self.repairs.record(repaired, Instant::now().into_std());
@@ -260,7 +257,6 @@ impl<K: HostKernel> Loop<K> {
         seen: &Inputs,
         report: &Report,
         errors: &SandboxErrors,
-        repaired: usize,
         took: Duration,
     ) {
         let revision = seen.assignments.revision;
@@ -280,7 +276,7 @@ impl<K: HostKernel> Loop<K> {
                 .filter_map(|(key, why)| Some((holder_of(key)?, why.clone())))
                 .collect();
             status.errors = report.failed.iter().map(ToString::to_string).collect();
-            status.repairs += repaired as u64;
+            status.repairs += report.repaired.len() as u64;
             for failure in &report.failed {
                 *status.failures.entry(failure.op.object.kind_name()).or_default() += 1;
             }
