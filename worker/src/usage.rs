@@ -25,13 +25,12 @@ impl Usage {
     /// been started.
     pub async fn collect(runtime: &dyn Runtime, state: Option<&State>) -> Result<Self, Error> {
         let mut all = BTreeMap::new();
-        for found in runtime.list().await? {
-            let Some(config) = found.config else { continue };
+        for config in runtime.configs().await? {
             let image = match &config.image {
                 Image::Layers { id, .. } => id.parse().ok(),
                 Image::Rootfs(_) => None,
             };
-            let (container, volumes) = (found.id.to_string(), volumes(&config.spec.mounts));
+            let (container, volumes) = (config.id.to_string(), volumes(&config.spec.mounts));
             let service = config.spec.labels.get(labels::SERVICE_NAME).cloned();
             let one =
                 Use { container: container.clone(), name: config.name, service, image, volumes };

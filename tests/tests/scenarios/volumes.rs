@@ -43,6 +43,23 @@ fn remove_service(lab: &Lab, name: &str) -> Output {
 }
 
 #[test]
+fn volumes_are_listed_and_removed_while_a_container_waits_for_one() {
+    let lab = Lab::cluster("volume-lock", 1, 0);
+    shell(&lab, 1, "weft volume create data && weft volume create other").ok();
+    // A removal holds this lock while it looks for the volume's users.
+    let state = lab.host(1).state_dir();
+    let held = std::fs::File::open(state.join("volumes/data")).expect("the volume's directory");
+    held.lock().expect("the lock");
+    create_db(&lab, "--detach --mode global").ok();
+    shows(&lab, &format!("ls {}/containers/*", state.display()), "config.json");
+    let remove = lab.host(1).weft_argv(&["volume", "rm", "other"]).join(" ");
+    shell(&lab, 1, &format!("timeout {} {remove}", TIMEOUT.as_secs())).ok();
+    shell(&lab, 1, "weft volume ls -q -f dangling=false").prints(&["data"]);
+    drop(held);
+    shows(&lab, "weft service ls", "1/1");
+}
+
+#[test]
 fn binding_outlives_its_service_and_ends_with_its_volume() {
     let lab = Lab::cluster("volumes", 1, 1);
     let (sh, on_worker) = (|it: &str| shell(&lab, 1, it), |it: &str| shell(&lab, 2, it));

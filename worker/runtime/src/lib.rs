@@ -158,6 +158,12 @@ pub trait Runtime: Send + Sync + 'static {
     /// are killed.
     async fn list(&self) -> Result<Vec<Found>, Error>;
 
+    /// Returns the configurations of all containers. It waits for none that is being created, so the
+    /// caller may hold the lock of a volume.
+    async fn configs(&self) -> Result<Vec<ContainerConfig>, Error> {
+        Ok(self.list().await?.into_iter().filter_map(|found| found.config).collect())
+    }
+
     /// Checks whether a directory can be the image of a container.
     async fn check_image(&self, _dir: &Path) -> Result<(), Error> {
         Ok(())

@@ -58,6 +58,16 @@ impl Runtime for Embedded {
         Ok(all)
     }
 
+    async fn configs(&self) -> Result<Vec<ContainerConfig>, Error> {
+        let ids = self.blocking(|inner| make::ids(&inner.run_dir, &inner.state_dir)).await?;
+        let layouts: Vec<_> = ids.iter().map(|id| self.layout(id)).collect();
+        self.blocking(move |_| {
+            let stored = layouts.iter().filter_map(|it| StoredContainer::load(it).transpose());
+            stored.map(|kept| Ok(kept?.config)).collect()
+        })
+        .await
+    }
+
     async fn check_image(&self, dir: &Path) -> Result<(), Error> {
         let dir = dir.to_owned();
         self.blocking(move |inner| rootfs::image_dir(&dir, &inner.protected).map(drop)).await
