@@ -8,6 +8,7 @@ use weft_model::{
 };
 
 use crate::draft::Draft;
+use crate::volumes::sharing::{is_one_of_several, other_owner};
 use crate::volumes::{
     BINDINGS, Use, all_uses, has_started, needs_binding, used_by_any_on, used_on, uses,
 };
@@ -21,9 +22,14 @@ pub(crate) fn bind(draft: &mut Draft, task: &Task, node: NodeId) {
             Some(binding) if binding.node == node && binding.mark.stage != VolumeStage::Marked => {
                 (binding.mark, binding.markers.clone())
             }
+            Some(binding) if other_owner(state, &service, &usage.name, binding.node).is_some() => {
+                draft.decide(Command::UnbindVolume { name: usage.name, forget: BTreeSet::new() });
+                continue;
+            }
             // While tasks use copies on other nodes, a binding would take those from them.
             None if state.supports(BINDINGS)
                 && needs_binding(state, &service, &usage)
+                && !is_one_of_several(state, &usage.name, node)
                 && used_by_any_on(state, &usage.name).iter().all(|other| *other == node) =>
             {
                 (state.new_mark(VolumeStage::Reserved), BTreeSet::new())
@@ -105,6 +111,7 @@ fn adopt(draft: &mut Draft, service: &Service) {
         if state.binding(&name).is_none()
             && !used_on(state, service, Some(slot), &name).is_empty()
             && let [node] = Vec::from_iter(used_by_any_on(state, &name))[..]
+            && !is_one_of_several(state, &name, node)
         {
             let mark = state.new_mark(VolumeStage::Adopted);
             draft.decide(Command::BindVolume { name, node, mark, markers: BTreeSet::new() });

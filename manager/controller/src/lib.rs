@@ -15,6 +15,7 @@ pub mod affinity;
 mod allocator;
 mod bind;
 pub mod choose;
+mod constraints;
 mod draft;
 mod fill;
 mod filter;

@@ -70,8 +70,7 @@ pub(crate) fn hint(is_ingress: bool) -> &'static str {
 /// Returns a warning if a global service leaves out nodes, which no pending task shows.
 pub fn notice(state: &State, service: &Service) -> Option<String> {
     let nodes = state.nodes().filter(|_| service.spec.mode.replicas().is_none());
-    let constraints = &service.spec.placement.constraints;
-    let nodes = nodes.filter(|node| constraints.iter().all(|it| it.allows(node)));
+    let nodes = nodes.filter(|node| crate::constraints::allows(service, node));
     let left_out: Vec<_> =
         nodes.filter_map(|it| Some((it, obstacle_of_service(state, service, it)?))).collect();
     let (first, network) = left_out.first()?;

@@ -9,12 +9,12 @@ use weft_model::{
 };
 
 use crate::{
-    affinity, bind,
+    affinity, bind, constraints,
     draft::Draft,
     filter::{self, FilterReason, Reasons},
     load::Load,
     start_order,
-    volumes::{self, Home, Waiver},
+    volumes::{self, Home, Waiver, sharing},
 };
 
 /// Reason why a task has no node, and a hint.
@@ -146,10 +146,10 @@ fn check_home(
     filter::check(state, &service, task, &node)
 }
 
-/// Chooses a suitable node. In this order, it prefers one that stays within the maximum of replicas,
-/// one on which the service does not keep failing, the one that a rebalance has planned, one with few
-/// tasks of the service, one with tasks that were placed beside the service, one with few tasks,
-/// and that of the task's predecessor.
+/// Chooses a suitable node. In this order, it prefers one that the other users of the task's volumes
+/// may run on, one that stays within the maximum of replicas, one on which the service does not keep
+/// failing, the one that a rebalance has planned, one with few tasks of the service, one with tasks
+/// that were placed beside the service, one with few tasks, and that of the task's predecessor.
 fn choose(
     state: &State,
     load: &Load,
@@ -161,18 +161,22 @@ fn choose(
     let before = predecessor(load, task);
     let mut slot = own.slots.get(&task.slot).into_iter().flatten().filter(|old| old.is_live());
     let planned = slot.find_map(|old| service.rebalance.get(&old.id));
+    let followers = sharing::followers(state, service, task);
     for (tasks, node) in load.nodes() {
+        let barred = followers.iter().filter(|other| !constraints::allows(other, node)).count();
         let is_same = before == Some(node.id);
         let exceeds = is_same && filter::overlap_exceeds_replicas(state, service, task, node);
         let (is_faulty, crowding) = (own.faulty.contains(&node.id), own.spread.crowding(node));
         // No later node can be better.
         let is_ideal = before.is_none()
             && own.accompanied.is_empty()
+            && barred == 0
             && !is_faulty
             && crowding.iter().all(|count| *count == 0);
         let (is_planned, is_expected) =
             (planned == Some(&node.id), own.accompanied.contains(&node.id));
-        let rank = (exceeds, is_faulty, !is_planned, crowding, !is_expected, tasks, !is_same);
+        let rank =
+            (barred, exceeds, is_faulty, !is_planned, crowding, !is_expected, tasks, !is_same);
         if best.as_ref().is_some_and(|(best, _)| *best <= rank) {
             continue;
         }

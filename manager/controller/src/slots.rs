@@ -121,7 +121,7 @@ pub(crate) fn is_suitable(state: &State, service: &Service, node: &Node) -> bool
 /// only for a global service, whose nodes it selects; other tasks stay where they were placed.
 pub(crate) fn matches_spec(state: &State, service: &Service, node: &Node) -> bool {
     carries_networks(state, service, node)
-        && service.spec.placement.constraints.iter().all(|constraint| constraint.allows(node))
+        && crate::constraints::allows(service, node)
         && (service.spec.mode.replicas().is_some()
             || affinity::own_conflict(state, service, Slot::Node(node.id), node.id).is_none())
 }

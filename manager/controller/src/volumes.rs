@@ -2,6 +2,7 @@
 
 mod home;
 pub mod notices;
+pub(crate) mod sharing;
 mod stay;
 
 use std::collections::{BTreeMap, BTreeSet};

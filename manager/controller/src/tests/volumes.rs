@@ -10,8 +10,8 @@ use weft_model::{
     spec::{Access, Availability, Mode, Mount, ServiceSpec, UpdateOrder, VolumeScope},
 };
 
-use super::world::World;
-use crate::fixtures::node_id;
+use super::world::{WEB, World};
+use crate::{fixtures::node_id, volumes::notices};
 
 fn world(nodes: u8) -> World {
     World::new(nodes, "10.0.0.0/24")
@@ -101,6 +101,55 @@ fn services_that_share_a_volume_run_on_its_node() {
     world.update(|spec| spec.mode = Mode::Replicated { replicas: 2 });
     world.settle();
     assert_eq!([1, 2, 3].map(|number| world.running_on(number)), [5, 0, 0]);
+}
+
+fn with_data_on(number: u8) -> impl FnOnce(&mut ServiceSpec) {
+    move |spec| {
+        with_data(spec);
+        on(number)(spec);
+    }
+}
+
+#[test]
+fn services_that_constraints_keep_apart_have_a_volume_each() {
+    for one_by_one in [false, true] {
+        let mut world = world(3);
+        for number in [1, 2] {
+            world.other(number, 1, with_data_on(number));
+            if one_by_one {
+                world.settle();
+                report_copy(&mut world, number, "data", 0);
+            }
+        }
+        world.web(1, with_data_on(3));
+        let notices = notices::of_service(&world.state, world.state.service(WEB).unwrap());
+        assert!(matches!(&notices[..], [it] if it.contains("do not share volume")), "{notices:?}");
+        world.settle();
+        world.update(|spec| spec.force_update += 1);
+        world.finish();
+        assert_eq!([1, 2, 3].map(|number| world.running_on(number)), [1, 1, 1]);
+        assert_eq!((bindings(&world).len(), world.live().len()), (0, 3));
+    }
+}
+
+#[test]
+fn new_constraint_does_not_part_a_service_from_a_shared_volume() {
+    let mut world = world(2);
+    world.other(1, 1, with_data_on(1));
+    world.web(1, with_data_on(1));
+    world.settle();
+    world.update(on(2));
+    world.finish();
+    assert_eq!((bindings(&world), world.running_on(2)), (vec!["data n1".to_owned()], 0));
+}
+
+#[test]
+fn shared_volume_is_bound_where_all_its_services_may_run() {
+    let mut world = world(3);
+    world.other(1, 1, with_data);
+    world.other(2, 1, with_data_on(3));
+    world.settle();
+    assert_eq!((bindings(&world), world.running_on(3)), (vec!["data n3".to_owned()], 2));
 }
 
 #[test]

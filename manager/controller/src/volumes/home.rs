@@ -5,7 +5,9 @@ use weft_model::{
     object::{Slot, VolumeBinding, VolumeStage},
 };
 
+use super::sharing::other_owner;
 use super::{BINDINGS, Use, copies, needs_binding, node_name, used_by_any_on, used_on, uses};
+use crate::constraints::allows;
 
 /// The nodes on which a task finds its data.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,7 +49,8 @@ fn home_of(state: &State, service: &Service, slot: Slot, usage: &Use) -> Home {
         let reason = format!("volume {name} is moving to {}", node_name(state, moving.spec.target));
         return Home::Nowhere { reason, hint: String::new() };
     }
-    if let Some(binding) = state.binding(name) {
+    let is_own = |node: &NodeId| other_owner(state, service, name, *node).is_none();
+    if let Some(binding) = state.binding(name).filter(|binding| is_own(&binding.node)) {
         let bound = || on_member(state, name, binding.node, &binding.hostname);
         return superseded(state, binding).unwrap_or_else(bound);
     }
@@ -56,16 +59,13 @@ fn home_of(state: &State, service: &Service, slot: Slot, usage: &Use) -> Home {
     }
     let mut nodes = used_on(state, service, Some(slot), name);
     if nodes.is_empty() || !usage.is_sole {
-        nodes = used_by_any_on(state, name);
+        nodes = used_by_any_on(state, name).into_iter().filter(is_own).collect();
     }
     if nodes.is_empty() {
-        nodes = copies(state, name);
+        nodes = copies(state, name).into_iter().filter(is_own).collect();
     }
     // A constraint is the user's choice among several copies.
-    let allowed = |id: &&NodeId| {
-        let constraints = &service.spec.placement.constraints;
-        state.node(**id).is_some_and(|node| constraints.iter().all(|it| it.allows(node)))
-    };
+    let allowed = |id: &&NodeId| state.node(**id).is_some_and(|node| allows(service, node));
     let chosen: Vec<_> = nodes.iter().filter(allowed).collect();
     match (&Vec::from_iter(&nodes)[..], &chosen[..]) {
         ([], _) => Home::Anywhere,

@@ -8,7 +8,8 @@ use weft_model::{
     spec::{Availability, ContainerSpec, Mount, UpdateOrder},
 };
 
-use super::{Home, home, is_exclusive, needs_binding, node_name, slots, uses};
+use super::{Home, home, is_exclusive, needs_binding, node_name, sharing, slots, uses};
+use crate::constraints;
 
 /// Maximum number of notices of one kind: a service may have a volume for each of many slots.
 const MAX: usize = 5;
@@ -28,6 +29,7 @@ pub fn of_service(state: &State, service: &Service) -> Vec<String> {
     );
     notices.extend(mounts.iter().filter_map(|mount| missing_driver(state, service, mount)));
     notices.extend(shared_by_replicas(state, service));
+    notices.extend(kept_apart(state, service));
     let orders = [Some(service.spec.update), service.spec.rollback].into_iter().flatten();
     if orders.map(|it| it.order).any(|order| order == UpdateOrder::StartFirst)
         && is_exclusive(state, service, Slot::Replica(1))
@@ -85,6 +87,20 @@ fn missing_driver(state: &State, service: &Service, mount: &Mount) -> Option<Str
 
 fn how_to_move(volume: &str) -> String {
     format!("to move it: weft volume move {volume} NODE")
+}
+
+fn kept_apart(state: &State, service: &Service) -> Vec<String> {
+    let notice = |super::Use { name: volume, .. }: super::Use| {
+        let other = sharing::namesake(state, service, &volume)?;
+        Some(format!(
+            "{} and {} do not share volume {volume}: their constraints keep them on different \
+             nodes, so each has its own, which is not bound; use two names, or accept this with \
+             scope=node",
+            service.spec.name, other.spec.name
+        ))
+    };
+    let all = uses(state, service, &service.spec.container, Slot::Replica(1));
+    all.into_iter().filter_map(notice).take(MAX).collect()
 }
 
 fn shared_by_replicas(state: &State, service: &Service) -> Vec<String> {
@@ -203,10 +219,7 @@ pub fn of_removed_service(state: &State, service: &Service) -> Vec<String> {
 pub fn of_node(state: &State, node: &Node) -> Vec<String> {
     let stays = |task: &Task| {
         let service = state.service(task.service)?;
-        let constraints = &service.spec.placement.constraints;
-        if node.spec.availability != Availability::Drain
-            && constraints.iter().all(|constraint| constraint.allows(node))
-        {
+        if node.spec.availability != Availability::Drain && constraints::allows(service, node) {
             return None;
         }
         let Home::Node { volume, node: home } = home(state, service, task.slot) else {
