@@ -36,6 +36,8 @@ run_suite() {
   local code=0
   for name in alpine:3.10 alpine:latest busybox:latest hello-world:latest; do stand_in $name; done
   docker pull -q alpine:latest
+  # Without this file, contexts are stored beside the tests, where the next run finds them.
+  mkdir -p ~/.docker && echo '{}' >~/.docker/config.json
   # The deselected tests need hosts outside of the lab.
   (cd "$suite/source/tests/integration" &&
     TMPDIR=$HOME PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=$suite/source DOCKER_TEST_API_VERSION=1.44 \

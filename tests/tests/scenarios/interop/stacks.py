@@ -63,7 +63,17 @@ def read(text):
     return yaml.safe_load(ok(*command))
 
 
-def service_for_the_lab(service):
+def placement_for_the_lab(service, nodes):
+    """Pins a single task with volumes, if its author did. `nodes` has the node for each list of constraints."""
+    deploy = service.get("deploy", {})
+    constraints = deploy.get("placement", {}).get("constraints")
+    is_single = deploy.get("mode", "replicated") == "replicated" and deploy.get("replicas", 1) == 1
+    if not (constraints and is_single and service.get("volumes")):
+        return {}
+    return {"constraints": [nodes.setdefault(tuple(constraints), f"node.hostname==n{len(nodes) % 2 + 1}")]}
+
+
+def service_for_the_lab(service, nodes):
     is_job = service.get("deploy", {}).get("mode", "").endswith("job")
     volumes = [mount for mount in service.get("volumes", []) if mount["type"] != "bind"]
     return {
@@ -72,7 +82,7 @@ def service_for_the_lab(service):
         "user": "0",
         "stop_signal": "SIGKILL",
         "healthcheck": {"test": ["CMD", "/bin/true"], "interval": "1s"},
-        "deploy": {"placement": "!reset", "resources": {"reservations": "!reset"}},
+        "deploy": {"placement!": placement_for_the_lab(service, nodes), "resources": {"reservations": "!reset"}},
         "ulimits": "!reset",
         "logging": "!reset" if service.get("logging", {}).get("driver") == "journald" else {},
         "volumes!": volumes,
@@ -114,7 +124,8 @@ def compare(text, stack):
 
 
 def deploy(_, stack):
-    lab = {"services": {name: service_for_the_lab(it) for name, it in stack["services"].items()}}
+    nodes = {}
+    lab = {"services": {name: service_for_the_lab(it, nodes) for name, it in stack["services"].items()}}
     for kind in ("secrets", "configs", "volumes"):
         for key, item in stack.get(kind, {}).items():
             if item and item.get("external"):
@@ -122,7 +133,7 @@ def deploy(_, stack):
             if item and "file" in item:
                 lab.setdefault(kind, {})[key] = {"file": "content"}
             elif kind == "volumes":
-                lab.setdefault(kind, {})[key] = {"driver_opts": "!reset"}
+                lab.setdefault(kind, {})[key] = {"driver": "!reset", "driver_opts": "!reset"}
     Path("lab.yml").write_text(json.dumps(lab).replace('"!reset"', "!reset null").replace('!":', '": !override'))
     command = ["stack", "deploy", "-c", "stack.yml", "-c", "lab.yml", "app"]
     ok(*command)
@@ -148,6 +159,10 @@ def passes(check, file):
         return False
     finally:
         weft("stack", "rm", "app")
+        # The next file may use the same names on other nodes.
+        for node in ("n1", "n2"):
+            for volume in ok("--node", node, "volume", "ls", "-q").split():
+                weft("--node", node, "volume", "rm", volume)
         for kind in ("network", "secret", "config"):
             ok(kind, "prune", "-f")
 
