@@ -287,9 +287,12 @@ impl<K: Kernel> KernelReconciler<K> {
             return within.errors.into_values().next().map_or(Ok(()), Err);
         };
         let table = objects.get(&Key::Table(Table::Sandbox));
+        let is_intact = matches!(table, Some(Object::Table(_, Integrity::Intact)));
         match (known, all) {
-            (Some(known), _) if matches!(table, Some(Object::Table(_, Integrity::Intact))) => {
-                vip::compile(&mut objects, key, &known.present);
+            (Some(known), _) if is_intact => vip::compile(&mut objects, key, &known.present),
+            (None, Some(_)) if is_intact => {
+                let want = wanted.state.namespaces.entry(netns.clone()).or_default();
+                known_vips::omit_if_equal(want, &mut objects);
             }
             // A missing or damaged table is written anew.
             (Some(_), Some(all)) => inside(wanted, desired, key, all, facts),

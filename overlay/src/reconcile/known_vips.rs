@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::compile::vip;
 use crate::dataplane::{NetnsRef, Sandbox, Vips};
+use crate::kernel::state::{Key, Objects};
 
 #[derive(Debug, Default)]
 pub(super) struct KnownVips(BTreeMap<String, (NetnsRef, Arc<Vips>)>);
@@ -42,6 +44,17 @@ impl KnownVips {
                 wanted: unlike(&desired.vips, present),
             },
         })
+    }
+}
+
+/// Removes the VIPs from the desired and the observed objects of a sandbox if they are the same.
+/// Otherwise a full check would hold those of all sandboxes in memory at once.
+pub(super) fn omit_if_equal(wanted: &mut Objects, seen: &mut Objects) {
+    let is_vip = |key: &Key| matches!(key, Key::Element(set, _) if vip::SETS.contains(set));
+    let [own, other] = [&*wanted, &*seen].map(|it| it.iter().filter(|(key, _)| is_vip(key)));
+    if own.eq(other) {
+        wanted.retain(|key, _| !is_vip(key));
+        seen.retain(|key, _| !is_vip(key));
     }
 }
 

@@ -16,10 +16,11 @@ use crate::{
 const UPDATES: usize = 5;
 /// Longer than the interval at which the daemon returns freed memory.
 const CALM: Duration = Duration::from_secs(12);
-const ROWS: [(&str, &str); 6] = [
+const ROWS: [(&str, &str); 7] = [
     ("RSS with 30 services", "MB"),
     ("RSS with 300", "MB"),
     ("RSS after `stack rm`", "MB"),
+    ("peak RSS", "MB"),
     ("processor time to update one of 30", "ms"),
     ("to update one of 300", "ms"),
     ("300 against 30", ""),
@@ -36,7 +37,7 @@ pub fn run(bench: &Bench) {
     bench.page.put("stack", PREVIOUS, &Vec::from_iter(rows), &[]);
 }
 
-fn measure(cluster: &dyn Cluster) -> [Sample; 6] {
+fn measure(cluster: &dyn Cluster) -> [Sample; 7] {
     let pid = cluster.daemons(1)[0];
     let memory = || {
         sleep(CALM);
@@ -55,7 +56,8 @@ fn measure(cluster: &dyn Cluster) -> [Sample; 6] {
     cluster.cli(1, &["stack", "rm", "big"]).ok();
     eventually("the containers are gone", PATIENCE * 3, || cluster.cli(1, &["ps", "-aq"]).is(""));
     let growth = large.1.ratio_to(&small.1);
-    [small.0, large.0, memory(), small.1, large.1, growth]
+    let peak = Sample::from_iter(megabytes(pid, "status", "VmHWM:"));
+    [small.0, large.0, memory(), peak, small.1, large.1, growth]
 }
 
 fn deploy(cluster: &dyn Cluster, count: usize) {
