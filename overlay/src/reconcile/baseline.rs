@@ -8,10 +8,10 @@ use crate::kernel::Observation;
 use crate::kernel::state::{KernelState, Key, Netns, Object, Objects, Op, Verb, satisfies};
 use crate::plan::Completeness;
 
-/// What a reconciliation without failures left in the kernel.
+/// The kernel objects after a reconciliation without failures.
 #[derive(Debug)]
 pub(super) struct Baseline {
-    /// Without sandboxes, whose inputs take less memory than their objects.
+    /// Objects of the host and the tunnel. Sandboxes are compared by their inputs, to save memory.
     state: KernelState,
     completeness: Completeness,
 }

@@ -10,7 +10,7 @@ use crate::kernel::state::{Field, Netns, Object, Op};
 pub struct Report {
     /// Executed operations in their order, failed ones included.
     pub executed: Vec<Op>,
-    /// Those of them that undid changes of other programs.
+    /// Executed operations that undid changes of other programs.
     pub repaired: Vec<Op>,
     /// Failed operations whose effect is still missing.
     pub failed: Vec<Failure>,
