@@ -339,7 +339,8 @@ impl Host {
         command
     }
 
-    /// Sets the content of the host's `/etc/resolv.conf`.
+    /// Sets the content of the host's `/etc/resolv.conf`. Containers that already run follow only
+    /// at the daemon's next poll.
     pub fn resolvers(&self, text: &str) {
         // The file is bind-mounted, so it must be changed in place.
         let path = self.dir.with_file_name(format!("{}.resolv.conf", self.name()));

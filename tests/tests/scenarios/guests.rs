@@ -114,7 +114,7 @@ fn host_reaches_exposed_networks_also_after_a_reboot() {
     let _upstream = lab.name_server("10.99.0.254", &lab.dir().join("queries"));
     host.resolvers(&format!("nameserver {}\nnameserver 10.99.0.254\n", text(&shown, "DNSServer")));
     prints("10.99.0.254", || host.sh("getent ahostsv4 outside.example"));
-    let remote = lab.host(1).container("web");
+    let (local, remote) = (host.container("web"), lab.host(1).container("web"));
     let vips = ["a", "aaaa"].map(|kind| remote.lookup_type("web", kind).unwrap().remove(0));
     let works = || {
         for (vip, own) in vips.iter().zip(["10.20.0.77", "fd20::77"]) {
@@ -127,9 +127,10 @@ fn host_reaches_exposed_networks_also_after_a_reboot() {
     };
     works();
     for target in ["10.20.0.77", "fd20::77", "10.20.0.1", "10.99.0.2", "10.99.0.254"] {
-        host.container("web").pings(target);
+        local.pings(target);
     }
-    assert_eq!(host.container("web").lookup("db.back").unwrap(), ["10.99.0.254"]);
+    local.eventually("the new servers are in use", 20, |task| task.lookup("outside.example"));
+    assert_eq!(local.lookup("db.back").unwrap(), ["10.99.0.254"]);
 
     host.lose_power();
     host.sh("ip link del tap0");
