@@ -1,13 +1,14 @@
 //! Raw connections for the input and output of `attach` and `exec`.
 
-use std::{io, time::Duration};
+use std::{io, mem, time::Duration};
 
 use bytes::Bytes;
 use futures::{StreamExt as _, stream::BoxStream};
 use http::{HeaderValue, StatusCode, header};
 use hyper_util::rt::TokioIo;
 use tokio::{
-    io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
+    io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _},
+    net::{UnixStream, unix::WriteHalf},
     sync::mpsc,
 };
 use tonic::{Code, Status};
@@ -17,6 +18,7 @@ use crate::{
     call::Call,
     error::Error,
     reply::{self, Output, Reply},
+    unread::wait_until_read,
 };
 
 /// Messages that may wait in each direction.
@@ -53,8 +55,14 @@ pub fn serve<T: Send + 'static>(
     tokio::spawn(async move {
         // The session still counts as a connection.
         let _connection = connection;
-        let Ok(socket) = upgrade.await else { return };
-        let (mut reader, writer) = tokio::io::split(TokioIo::new(socket));
+        let Ok(upgraded) = upgrade.await else { return };
+        let Ok(parts) = upgraded.downcast::<TokioIo<UnixStream>>() else {
+            return tracing::error!("the connection of a session is not a unix socket");
+        };
+        let mut socket = parts.io.into_inner();
+        let (reader, writer) = socket.split();
+        // Input can arrive together with the request.
+        let mut reader = parts.read_buf.as_ref().chain(reader);
         tokio::select! {
             () = receive(&mut reader, input, output.tty) => return,
             // An error means that the client has disconnected.
@@ -69,12 +77,18 @@ pub fn serve<T: Send + 'static>(
 }
 
 async fn send(
-    mut writer: impl AsyncWrite + Unpin,
+    mut writer: WriteHalf<'_>,
     mut frames: BoxStream<'static, Result<Bytes, Status>>,
     output: Output,
 ) -> io::Result<()> {
+    let mut is_first = true;
     loop {
-        match tokio::time::timeout(PROBE_INTERVAL, frames.next()).await {
+        let next = tokio::time::timeout(PROBE_INTERVAL, frames.next()).await;
+        // docker-py loses output that it receives in one read with the headers.
+        if mem::take(&mut is_first) {
+            wait_until_read(writer.as_ref()).await;
+        }
+        match next {
             Ok(Some(Ok(frame))) => writer.write_all(&frame).await?,
             Ok(Some(Err(status))) if status.code() == Code::DataLoss => {
                 writer.write_all(&output.failure(status.message())).await?;

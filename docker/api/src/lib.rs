@@ -3,7 +3,7 @@
 //! Reading order: `server` accepts connections, `routes` finds the handler in `api` for a `call`,
 //! and `reply` builds the response. Bodies are the objects of [`weft_docker_types::json`].
 
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
 
 /// Calls a gRPC method, with retries while the cluster has no leader. Omitted fields of the request
 /// have their defaults.
@@ -33,6 +33,7 @@ mod query;
 mod reply;
 mod routes;
 mod server;
+mod unread;
 mod words;
 
 pub use body::check_body;

@@ -157,7 +157,7 @@ pub async fn start(call: &Call, id: &str) -> Reply {
         return run.detached(queue).await;
     }
     let output = Output { tty, ..exec.output };
-    // The command starts after the response: docker-py loses output that comes with the headers.
+    // The command starts after the response, which can still be a refusal.
     let frames = stream::once(async move {
         let (frames, received) = mpsc::channel(QUEUE);
         tokio::spawn(run.attached(queue, output, frames));

@@ -1,6 +1,9 @@
 """Uses docker-py as a script does, and replaces a container as Watchtower and Portainer do."""
 
+import http.client
 import os
+import time
+from unittest import mock
 
 import docker
 
@@ -14,6 +17,20 @@ old = client.containers.run(
     IMAGE, "sh", name="shell", detach=True, tty=True, stdin_open=True, network="py", ports={80: 8081}, mem_limit="64m"
 )
 assert old.exec_run("sh -c 'echo a; echo b >&2; exit 2'", demux=True) == (2, (b"a\n", b"b\n"))
+
+
+def begin_late(response, begin=http.client.HTTPResponse.begin):
+    """Reads the headers as late as on a busy machine, when the output is ready too."""
+    time.sleep(0.5)
+    begin(response)
+
+
+ended = client.containers.run(IMAGE, "echo past", detach=True)
+ended.wait()
+with mock.patch.object(http.client.HTTPResponse, "begin", begin_late):
+    outputs = ended.attach(logs=True), old.exec_run("echo quick").output
+assert outputs == (b"past\n", b"quick\n"), outputs
+ended.remove()
 
 old.resize(33, 111)
 terminal = old.attach_socket(params={"stdin": 1, "stdout": 1, "stream": 1})
