@@ -2,6 +2,7 @@
 
 import http.client
 import os
+import socket
 import time
 from unittest import mock
 
@@ -31,6 +32,17 @@ with mock.patch.object(http.client.HTTPResponse, "begin", begin_late):
     outputs = ended.attach(logs=True), old.exec_run("echo quick").output
 assert outputs == (b"past\n", b"quick\n"), outputs
 ended.remove()
+
+# Input in one write with the request reaches the command.
+cat = client.api.exec_create(old.id, "cat", stdin=True)["Id"]
+head = f"POST /exec/{cat}/start HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: tcp\r\nContent-Length: 2\r\n\r\n"
+with socket.socket(socket.AF_UNIX) as raw:
+    raw.connect(os.environ["DOCKER_HOST"].removeprefix("unix://"))
+    raw.sendall(head.encode() + b"{}early")
+    answer = raw.recv(1)
+    raw.shutdown(socket.SHUT_WR)
+    answer += raw.makefile("rb").read()
+assert answer.endswith(b"early"), answer
 
 old.resize(33, 111)
 terminal = old.attach_socket(params={"stdin": 1, "stdout": 1, "stream": 1})
