@@ -18,8 +18,11 @@ use serde::{Serialize, Serializer, ser};
 pub type Level = u32;
 
 /// Earlier releases with their schemas, oldest first.
-const RECORDED: [(&str, &str); 2] =
-    [("0.1.0", include_str!("schema/0.1.0.txt")), ("0.2.0", include_str!("schema/0.2.0.txt"))];
+const RECORDED: [(&str, &str); 3] = [
+    ("0.1.0", include_str!("schema/0.1.0.txt")),
+    ("0.2.0", include_str!("schema/0.2.0.txt")),
+    ("0.3.0", include_str!("schema/0.3.0.txt")),
+];
 
 pub const LEVEL: Level = RECORDED.len() as Level;
 

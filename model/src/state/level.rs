@@ -89,6 +89,13 @@ impl State {
     }
 
     fn needs(&self, proposal: &Proposal) -> Option<(Level, String)> {
+        let named =
+            schema::needs(&proposal.commands).map(|(level, part)| (level, part.to_string()));
+        // Each group of checks finds one level, and must not hide a higher one.
+        let is_above = |found| named.as_ref().is_some_and(|(level, _)| *level > found);
+        if is_above(2) {
+            return named;
+        }
         let constraints = || proposal.commands.iter().flat_map(constraints);
         if constraints().any(|it| it.affinity().is_some()) {
             return Some((AFFINITY, "a constraint on a service".to_owned()));
@@ -105,10 +112,7 @@ impl State {
         if proposal.commands.iter().any(has_public_address) {
             return Some((PUBLIC_ADDRESSES, "a public address".to_owned()));
         }
-        let named =
-            schema::needs(&proposal.commands).map(|(level, part)| (level, part.to_string()));
-        // The checks below find level 1, and must not hide a higher one.
-        if named.as_ref().is_some_and(|(level, _)| *level > 1) {
+        if is_above(1) {
             return named;
         }
         let rotates = |command: &Command| matches!(command, Command::RotateRoot { .. });
