@@ -4,3 +4,4 @@
 pub mod context;
 pub(crate) mod driver;
 pub mod health;
+pub mod writers;

@@ -18,6 +18,7 @@ use weft_worker_runtime::{
 
 use super::context::Context;
 use super::health::{self, Health};
+use super::writers::Writer;
 use crate::{
     network::desired::key_of, network::drivers::PluginEndpoint, network::reconciler::SandboxConfig,
     usage::Usage,
@@ -36,6 +37,9 @@ pub(crate) trait Owner {
 
     /// Called when the namespaces exist.
     async fn created(&mut self) -> Result<(), Abort>;
+
+    /// Called when the start has to wait for another container.
+    fn waits(&self, _why: &str) {}
 
     /// Returns `None` if the container has no network namespace of its own.
     fn sandbox(&self, netns: PathBuf, dns_port: Option<u16>) -> Option<SandboxConfig>;
@@ -117,6 +121,7 @@ impl ContainerDriver {
             (None, Some(embedded)) => embedded.mounts(&self.id)?,
             (None, None) => Vec::new(),
         };
+        let labels = config.as_ref().map(|it| it.spec.labels.clone()).unwrap_or_default();
         let volume_drivers = &self.context.volume_drivers;
         while_wanted(owner, volume_drivers.provide_all(&mounts)).await?;
         let Created { netns, dns, .. } = match config {
@@ -124,6 +129,7 @@ impl ContainerDriver {
             None => runtime.renew(&self.id).await?,
         };
         owner.created().await?;
+        self.await_writers(owner, &Writer::new(&self.id, &mounts, &labels)).await?;
         while_wanted(owner, volume_drivers.mount_all(self.id.as_str(), &mounts)).await?;
         if let Some(sandbox) = owner.sandbox(netns, dns.as_ref().map(|dns| dns.port)) {
             self.connect(sandbox, dns).map_err(Abort::failed)?;
@@ -134,6 +140,25 @@ impl ContainerDriver {
             return Err(Abort::Cancelled);
         }
         Ok(runtime.start_with(&self.id, &secrets).await?)
+    }
+
+    async fn await_writers(&self, owner: &mut impl Owner, own: &Writer) -> Result<(), Abort> {
+        let Context { writers, assigned, .. } = &*self.context;
+        let (mut departures, mut told) = (writers.departures(), false);
+        loop {
+            let Err(why) = writers.enter(own, &assigned.borrow()) else { return Ok(()) };
+            if !owner.is_wanted() {
+                return Err(Abort::Cancelled);
+            }
+            if !std::mem::replace(&mut told, true) {
+                tracing::info!(container = %self.id, why, "the start of the container is delayed");
+                owner.waits(&why);
+            }
+            tokio::select! {
+                _ = departures.changed() => {}
+                () = owner.changed() => {}
+            }
+        }
     }
 
     /// Passes the sandbox to the reconciler, and its sockets to the DNS server.
@@ -255,7 +280,7 @@ impl ContainerDriver {
     pub async fn release(&self) -> bool {
         let released = self.context.runtime.release(&self.id).await;
         match &released {
-            Ok(()) => self.context.volume_drivers.release(self.id.as_str()).await,
+            Ok(()) => self.release_volumes().await,
             Err(error) => {
                 tracing::warn!(container = %self.id, %error, "failed to release the container");
             }
@@ -277,6 +302,11 @@ impl ContainerDriver {
             tracing::warn!(container = %self.id, %error, "failed to remove the container, retrying");
             tokio::time::sleep(RETRY).await;
         }
+        self.release_volumes().await;
+    }
+
+    async fn release_volumes(&self) {
+        self.context.writers.leave(&self.id);
         self.context.volume_drivers.release(self.id.as_str()).await;
     }
 

@@ -153,6 +153,7 @@ impl Worker {
             found.iter().filter(|it| matches!(it.status.phase, Phase::Starting | Phase::Running));
         let running = running.map(|found| found.id.as_str()).collect();
         let volume_drivers = VolumeDrivers::new(Volumes::new(state_dir), plugins.clone(), &running);
+        let writers = crate::containers::writers::Writers::of(&found);
         if let Some(own) = &mut own {
             own.configure(&found)?;
         }
@@ -209,6 +210,7 @@ impl Worker {
             images: Arc::new(images),
             volumes: Volumes::new(state_dir),
             volume_drivers,
+            writers,
             plugins,
             drivers,
             health: Arc::default(),

@@ -200,6 +200,9 @@ impl TaskOwner<'_> {
     async fn end(mut self, end: TaskOutcome) {
         let context = &self.driver.context;
         context.health.forget(self.task.id);
+        if end.exit_code.is_some() {
+            context.writers.leave(&self.driver.id);
+        }
         let mut ended = task_report(self.task.id, end.state, end.message);
         ended.error = end.error;
         ended.unhealthy = end.unhealthy;
@@ -248,9 +251,7 @@ impl Owner for TaskOwner<'_> {
     async fn created(&mut self) -> Result<(), Abort> {
         self.prepared = None;
         if self.is(|task| task.held) {
-            let waiting = "waits for the previous task to end";
-            let waiting = task_report(self.task.id, TaskState::Preparing, waiting);
-            report(self.reports, TaskReport { prepared: true, ..waiting });
+            self.waits("waits for the previous task to end");
         }
         while self.is_wanted() {
             if !self.is(|task| task.held) {
@@ -259,6 +260,11 @@ impl Owner for TaskOwner<'_> {
             self.changed().await;
         }
         Err(Abort::Cancelled)
+    }
+
+    fn waits(&self, why: &str) {
+        let waiting = task_report(self.task.id, TaskState::Preparing, why);
+        report(self.reports, TaskReport { prepared: true, ..waiting });
     }
 
     fn sandbox(&self, netns: PathBuf, dns_port: Option<u16>) -> Option<SandboxConfig> {
