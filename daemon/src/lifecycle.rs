@@ -46,7 +46,7 @@ use super::{
 };
 
 pub use join::join;
-pub use leave::leave;
+pub use leave::{leave, volumes_leaving};
 pub use start::{start, unlock};
 
 /// Maximum time to wait for the node's session before responding to the user.

@@ -28,3 +28,4 @@ pub use weft_manager_store as store;
 
 pub use config::{ManagerConfig, ManagerTimings};
 pub use manager::{Manager, ManagerSlot, StartError};
+pub use weft_manager_controller::volumes::forks;

@@ -114,7 +114,17 @@ impl Manager {
     pub async fn recover(config: ManagerConfig) -> Result<Self, StartError> {
         recover_store(&config, Backend::Disk(config.dir.clone())).await?;
         let address = config.address;
-        Self::open(config).await?.demote_others(address).await
+        let manager = Self::open(config).await?;
+        manager.until_leader().await?;
+        let state = manager.current().await.map_err(|it| StartError::Alone(it.message().into()))?;
+        let managers: Vec<_> = state.manager_nodes().map(|node| node.id).collect();
+        // One of several managers may have missed the last changes.
+        for command in
+            recovery::doubt_volumes(&state, &managers).into_iter().filter(|_| managers.len() > 1)
+        {
+            manager.write(vec![command]).await?;
+        }
+        manager.demote_others(address).await
     }
 
     /// Like [`Self::recover`], on another backend and transport, for simulations.
@@ -130,7 +140,9 @@ impl Manager {
 
     /// Creates a store in `config.dir` from the state of a backup, opens it as the only manager of
     /// the cluster, and turns the others into workers.
-    pub async fn restore(config: ManagerConfig, state: State) -> Result<Self, StartError> {
+    pub async fn restore(config: ManagerConfig, mut state: State) -> Result<Self, StartError> {
+        let commands = recovery::doubt_volumes(&state, &[]);
+        state.apply(state.revision(), &Proposal { request: None, now: state.now(), commands });
         let (backend, address) = (Backend::Disk(config.dir.clone()), config.address.to_string());
         let store = store_config(&config);
         let group = next_group(&store.cluster_id, recovered_at(&config));

@@ -3,6 +3,7 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use futures::future::join_all;
+use weft_manager_controller::volumes::BINDINGS;
 use weft_model::{
     Command, NodeId, State,
     object::NodeState,
@@ -50,6 +51,22 @@ pub(crate) fn single_manager_commands(
     commands.extend(demotions);
     commands.extend(state.faults().map(|fault| Command::RemoveFault { id: fault.id }));
     commands
+}
+
+/// Returns the commands after which the volumes of the nodes are unknown, until they report them.
+/// The user has declared the nodes in `lost` gone, so nothing waits for those.
+pub(crate) fn doubt_volumes(state: &State, lost: &[NodeId]) -> Vec<Command> {
+    let moves = state.moves().filter(|it| it.stage.is_undecided());
+    let error = "the cluster was recovered";
+    let failed = moves.map(|it| Command::FailMove { id: it.id, error: error.to_owned() });
+    let latest = state.bindings().map(|it| it.mark.generation).fold(state.revision(), u64::max);
+    let nodes = state.nodes().filter(|node| state.supports(BINDINGS) && !lost.contains(&node.id));
+    let described = nodes.map(|node| {
+        let mut description = node.description.clone();
+        description.volumes.unknown_after = Some(latest);
+        Command::DescribeNode { id: node.id, description, raft_incarnation: None }
+    });
+    failed.chain(described).collect()
 }
 
 /// While this manager leads, sends the managers' addresses to nodes without a session. They may

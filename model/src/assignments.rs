@@ -5,6 +5,7 @@
 //! sent as keyed hashes, so that the node can tell that a name exists without learning it.
 
 mod change;
+mod copies;
 mod device;
 mod discovery;
 mod fault;
@@ -46,7 +47,9 @@ pub use self::{
 use crate::{
     fault::FaultId,
     id::{AttachmentId, ClusterId, MoveId, NetworkId, NodeId, ServiceId, TaskId},
-    object::{ExternalAttachment, Holder, Network, Node, NodeState, Service, Task, VolumeMark},
+    object::{
+        CopyStatus, ExternalAttachment, Holder, Network, Node, NodeState, Service, Task, VolumeMark,
+    },
     root::RootsItem,
     schema::is_default,
     secret::{SecretData, SecretVersion},
@@ -162,6 +165,8 @@ pub struct NodeItem {
     /// The volumes that are bound to the node.
     #[serde(default, skip_serializing_if = "is_default")]
     pub volumes: BTreeMap<String, VolumeMark>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub copies: BTreeMap<String, CopyStatus>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub relaying: Option<Arc<RelayingItem>>,
     /// Endpoints with one of these [sites](EndpointItem::site) are near.
@@ -407,6 +412,7 @@ impl State {
                 number: own.number,
                 tunnel: tunnel.map(|tunnel| TunnelItem { generations: tunnel.generations() }),
                 volumes: self.bindings_to(node).map(|it| (it.name.clone(), it.mark)).collect(),
+                copies: self.copies_on(own),
                 relaying: self.relaying_item(own, &peers),
                 sites: self.sites(own),
             };

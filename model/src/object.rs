@@ -27,7 +27,7 @@ pub use node::{
 pub use plugin::{Allocation, DriverState, NodePlugin, PluginPool, PluginResource, Release};
 pub use runs::{JobResult, JobRun, JobRuns, SkipReason};
 pub use service::{Cause, Drain, Service, Slot, Task, TaskStatus, UpdateState, UpdateStatus};
-pub use volume::{NodeVolumes, VolumeBinding, VolumeMark, VolumeStage};
+pub use volume::{CopyStatus, NodeVolumes, VolumeBinding, VolumeMark, VolumeStage};
 pub use volume_move::{MoveProgress, MoveSpec, MoveStage, VolumeMove, check_room};
 
 use crate::time::Time;

@@ -85,11 +85,13 @@ pub fn needs(value: &impl Serialize) -> Option<(Level, Part)> {
 
 /// Nodes describe themselves again in each session, so managers that skipped a field learn it
 /// later.
-const REPEATED: &str = "NodeDescription";
+const REPEATED: [&str; 2] = ["NodeDescription", "NodeVolumes"];
 
 /// Fields of assignments that a node of an earlier release skips without harm: it then behaves as
 /// that release always has. They are derived, and never in the log.
-const ADVISORY: [(&str, &str); 6] = [
+const ADVISORY: &[(&str, &str)] = &[
+    ("MoveItem", "paths"),
+    ("NodeItem", "copies"),
     ("ClusterItem", "no_vxlan"),
     ("EndpointItem", "other_subnets"),
     ("ClusterItem", "manager_ids"),
@@ -125,7 +127,7 @@ fn cached_level(part: &Part) -> Level {
 }
 
 fn level_of_part(part: &Part) -> Level {
-    if part.type_name == REPEATED || ADVISORY.contains(&(part.type_name, part.name)) {
+    if REPEATED.contains(&part.type_name) || ADVISORY.contains(&(part.type_name, part.name)) {
         return 0;
     }
     let has = |schema: &Schema| match schema.get(part.type_name) {

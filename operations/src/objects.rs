@@ -13,6 +13,7 @@ pub struct Objects {
     pub nodes: Vec<v1::Node>,
     pub services: Vec<v1::Service>,
     pub networks: Vec<v1::Network>,
+    pub forks: Vec<v1::VolumeFork>,
     pub tasks: Vec<v1::Task>,
     pub faults: Vec<v1::Fault>,
     /// Positions of tasks by the IDs of their node, service and networks, which are all unique.
@@ -24,12 +25,14 @@ impl Objects {
         let services = client.services().list(v1::ListServicesRequest::default()).await?;
         let nodes = client.nodes().list(v1::ListNodesRequest::default()).await?;
         let networks = client.networks().list(v1::ListNetworksRequest::default()).await?;
+        let bindings = client.bindings().list(v1::ListBindingsRequest {}).await;
         let tasks = client.tasks().list(v1::ListTasksRequest::default()).await?;
         let faults = client.faults().list(v1::ListFaultsRequest::default()).await;
         let mut all = Self {
             nodes: nodes.into_inner().nodes,
             services: services.into_inner().services,
             networks: networks.into_inner().networks,
+            forks: or_none(bindings)?.forks,
             tasks: tasks.into_inner().tasks,
             faults: or_none(faults)?.faults,
             positions: BTreeMap::new(),

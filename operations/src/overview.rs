@@ -88,7 +88,7 @@ impl Sampler {
     /// Returns the summaries in the order of the objects.
     pub fn sum_up(&self, all: &Objects) -> Overview {
         Overview {
-            nodes: all.nodes.iter().map(|it| self.node(it, all.running(&it.id))).collect(),
+            nodes: all.nodes.iter().map(|it| self.node(it, all)).collect(),
             services: all
                 .services
                 .iter()
@@ -99,7 +99,8 @@ impl Sampler {
         }
     }
 
-    fn node(&self, node: &v1::Node, tasks: usize) -> Node {
+    fn node(&self, node: &v1::Node, all: &Objects) -> Node {
+        let fork = all.forks.iter().find(|it| it.node_id == node.id).cloned();
         let spec = node.spec.clone().unwrap_or_default();
         let leads = node.manager.as_ref().is_some_and(|manager| manager.leader);
         Node {
@@ -108,9 +109,10 @@ impl Sampler {
             role: if leads { "leader" } else { docker::node::role(spec.role()) },
             state: docker::node::state(node.state()),
             availability: docker::node::availability(spec.availability()),
-            tasks,
+            tasks: all.running(&node.id),
             traffic: self.0.of_node(&node.id),
-            problem: node_problem(node),
+            problem: node_problem(node)
+                .or(fork.map(|it| Problem { text: it.message, hint: it.hint })),
         }
     }
 

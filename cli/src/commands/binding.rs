@@ -77,7 +77,11 @@ pub(super) async fn list_if_known(
 ) -> Result<Option<Vec<v1::VolumeBinding>>> {
     let mut stub = client.bindings();
     match tokio::time::timeout(EXTRA_TIMEOUT, stub.list(v1::ListBindingsRequest {})).await {
-        Ok(Ok(answer)) => return Ok(Some(answer.into_inner().bindings)),
+        Ok(Ok(answer)) => {
+            let v1::ListBindingsResponse { bindings, forks } = answer.into_inner();
+            let forks = forks.iter().map(|it| format!("{}; {}", it.message, it.hint));
+            return print_notices(&Vec::from_iter(forks), context).map(|()| Some(bindings));
+        }
         Ok(Err(status)) if status.code() != Code::Unavailable => return Ok(None),
         Ok(Err(_)) | Err(_) => {}
     }

@@ -109,7 +109,7 @@ impl Matching {
                 && one.options.is_empty()
                 && one.driver.is_empty()
                 && self.matches(&one.labels, one.created);
-            if is_selected && one.bound {
+            if is_selected && weft_docker_types::json::volume::is_kept(&one) {
                 pruned.bound.extend(one.used_by.is_empty().then_some(one.name));
             } else if is_selected && unless_used(client.volumes().remove(request).await)?.is_some()
             {

@@ -37,7 +37,8 @@ pub(super) async fn ls(client: &Client, args: &VolumeLsArgs, context: &mut Conte
     };
     print_notices(&warnings, context)?;
     volumes.retain(|Listed { volume, binding, .. }| {
-        let is_dangling = volume.used_by.is_empty() && !volume.bound;
+        let is_dangling =
+            volume.used_by.is_empty() && !weft_docker_types::json::volume::is_kept(volume);
         (binding.is_some() || !cluster)
             && names.matches(&volume.name)
             && filters.any("driver", |name| docker::has_driver(volume, name))

@@ -198,7 +198,7 @@ pub(super) async fn drain(
         if begun.is_empty() && left.moves.iter().all(|it| !it.error.is_empty()) {
             if left.tasks.is_empty() || !left.moves.is_empty() || !left.obstacles.is_empty() {
                 check_left(what, &name, &left, context).and(result)?;
-                return context.line(&format!("{name} is empty."));
+                return context.line(&emptied(&name, &left));
             }
             report.status(
                 &name,
@@ -227,10 +227,17 @@ fn plan_drain(
         context.line(&one_line(&format!("{task}  leaves {node}")))?;
     }
     if moves.is_empty() && left.tasks.is_empty() {
-        context.line(&format!("{node} is empty."))?;
+        context.line(&emptied(node, left))?;
     }
     print_notices(&left.notices, context)?;
     check_left(what, node, left, context)
+}
+
+fn emptied(node: &str, left: &v1::PlanDrainResponse) -> String {
+    match left.staying.is_empty() {
+        true => format!("{node} is empty."),
+        false => format!("{node} has no tasks, but still has data."),
+    }
 }
 
 /// Reports everything that cannot leave a node.
@@ -240,6 +247,13 @@ fn check_left(
     left: &v1::PlanDrainResponse,
     context: &mut Context<'_>,
 ) -> Result {
+    for volume in &left.staying {
+        let save = format!("weft --node {node} volume backup {volume} -o {volume}.tar");
+        warn(
+            &format!("volume {volume} is not bound to {node}, and stays; to save it: {save}"),
+            context,
+        )?;
+    }
     let of_task = |why: &String| {
         CliError::refused(what, one_line(why)).or_hint(format!("weft node ps {node}"))
     };

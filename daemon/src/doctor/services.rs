@@ -24,6 +24,11 @@ pub(super) async fn ailing(node: &Node) -> Vec<AilingService> {
     }
 }
 
+pub(super) fn forks(node: &Node) -> Vec<(String, String)> {
+    let all = node.manager().map(|manager| weft_manager::forks::all(&manager.view()));
+    all.into_iter().flatten().map(|fork| (fork.text, fork.hint)).collect()
+}
+
 fn of_cluster(state: &State) -> Vec<AilingService> {
     let found = state.services().filter_map(|one| {
         let tasks: Vec<_> = state.tasks_of(one.id).map(|it| task(state, it)).collect();

@@ -5,6 +5,10 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tonic::{Code, Status};
 use weft_identity::HostPort;
 use weft_manager::manager::Manager;
+use weft_model::{
+    assignments::{Item, Key},
+    object::MoveStage,
+};
 use weft_proto::{
     convert::status::{hinted, locked_with_hint},
     v1::{
@@ -59,6 +63,26 @@ pub async fn leave(node: &Arc<Node>, force: bool) -> Result<(), Status> {
         notify_leave(&joined, managers, force).await;
     }
     node.membership().erase().map_err(disk_error)
+}
+
+/// Returns a warning for each volume that leaves the cluster with this node. Fails during a move,
+/// by which the user has asked to keep the data in the cluster.
+pub fn volumes_leaving(node: &Node, force: bool) -> Result<Vec<String>, Status> {
+    let assignments = Arc::clone(&node.worker().assigned().borrow().1);
+    let Some(Item::Node(own)) = assignments.items.get(&Key::Node) else { return Ok(Vec::new()) };
+    let moves = assignments.moves().filter(|(_, it)| it.stage < MoveStage::Arrived && !force);
+    let mut moving = moves.flat_map(|(_, it)| it.spec.volumes.keys());
+    if let Some(name) = moving.find(|name| own.volumes.contains_key(*name)) {
+        let what = format!("this node has the only copy of volume {name}, which is being moved");
+        let hint = "wait until a manager shows the move as done: weft volume moves; or weft cluster leave --force";
+        return Err(hinted(Code::FailedPrecondition, what, Some(hint)));
+    }
+    let notice = |name| {
+        format!(
+            "this host has the only copy of volume {name}; the services that mount it are down until the host joins again"
+        )
+    };
+    Ok(own.volumes.keys().map(notice).collect())
 }
 
 /// Removes the cluster data of a locked manager. Without its certificate, it cannot notify the

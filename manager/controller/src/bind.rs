@@ -4,14 +4,15 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use weft_model::{
     Command, Desired, NodeId, Service, State, Task, TaskId,
-    object::{NodeState, VolumeBinding, VolumeMark, VolumeStage},
+    object::{VolumeBinding, VolumeMark, VolumeStage},
 };
 
-use crate::draft::Draft;
-use crate::volumes::sharing::{is_one_of_several, other_owner};
+use crate::volumes::sharing::is_one_of_several;
 use crate::volumes::{
-    BINDINGS, Use, all_uses, has_started, needs_binding, used_by_any_on, used_on, uses,
+    BINDINGS, Use, all_uses, forks, has_started, mounts, needs_binding, used_by_any_on, used_on,
+    uses,
 };
+use crate::{draft::Draft, slots};
 
 /// Binds the volumes of a task to the node that it is about to be assigned to.
 pub(crate) fn bind(draft: &mut Draft, task: &Task, node: NodeId) {
@@ -22,17 +23,13 @@ pub(crate) fn bind(draft: &mut Draft, task: &Task, node: NodeId) {
             Some(binding) if binding.node == node && binding.mark.stage != VolumeStage::Marked => {
                 (binding.mark, binding.markers.clone())
             }
-            Some(binding) if other_owner(state, &service, &usage.name, binding.node).is_some() => {
-                draft.decide(Command::UnbindVolume { name: usage.name, forget: BTreeSet::new() });
-                continue;
-            }
             // While tasks use copies on other nodes, a binding would take those from them.
             None if state.supports(BINDINGS)
                 && needs_binding(state, &service, &usage)
                 && !is_one_of_several(state, &usage.name, node)
                 && used_by_any_on(state, &usage.name).iter().all(|other| *other == node) =>
             {
-                (state.new_mark(VolumeStage::Reserved), BTreeSet::new())
+                (state.new_mark(&usage.name, VolumeStage::Reserved), BTreeSet::new())
             }
             Some(_) | None => continue,
         };
@@ -54,6 +51,7 @@ pub(crate) fn run(draft: &mut Draft) {
     }
     if draft.scope.is_none() {
         follow_rejoined_nodes(draft);
+        stop_on_outdated_copies(draft);
     }
     let mut services = draft.services();
     services.retain(|service| !service.spec.container.mounts.is_empty());
@@ -73,8 +71,10 @@ fn settle(draft: &mut Draft, binding: &VolumeBinding) {
     let (state, name, node) = (draft.state(), binding.name.clone(), binding.node);
     let on_node = |id: &TaskId| state.task(*id).filter(|task| task.node == Some(node));
     let markers: Vec<Arc<Task>> = binding.markers.iter().filter_map(on_node).cloned().collect();
-    let may_start = state.node(node).is_some_and(|node| node.state != NodeState::Down)
-        && markers.iter().any(|task| !task.status.state.is_final());
+    // A node that is down may have started the task, unless it was told to hold it.
+    let may_start = markers
+        .iter()
+        .any(|task| !(task.status.state.is_final() || (task.held && slots::is_away(state, task))));
     if is_mounted(state, binding) {
         draft.decide(Command::UnbindVolume { name, forget: BTreeSet::new() });
     } else if markers.iter().any(|task| has_started(task)) {
@@ -96,10 +96,28 @@ fn follow_rejoined_nodes(draft: &mut Draft) {
     for binding in state.bindings().filter(|binding| state.node(binding.node).is_none()) {
         let (name, mark) = (binding.name.clone(), binding.mark);
         let having =
-            state.nodes().map(|node| (node.id, node.description.volumes.filled.get(&name)));
-        let having: Vec<_> = having.filter(|(_, it)| *it == Some(&mark.generation)).collect();
+            state.nodes().map(|node| (node.id, node.description.volumes.generation(&name)));
+        let having: Vec<_> = having.filter(|(_, it)| *it == Some(mark.generation)).collect();
         if let [(node, _)] = having[..] {
             draft.decide(Command::BindVolume { name, node, mark, markers: BTreeSet::new() });
+        }
+    }
+}
+
+/// Stops the tasks whose volume has a newer copy, because each of their writes deepens the fork.
+fn stop_on_outdated_copies(draft: &mut Draft) {
+    let state = draft.state().clone();
+    for binding in state.bindings() {
+        let Some(newer) = forks::newer(&state, binding) else { continue };
+        for task in state.tasks_on(binding.node).filter(|task| task.is_live()) {
+            // A node that has joined later may have its copy from another cluster.
+            if newer.meta.created <= task.meta.created
+                && state
+                    .service(task.service)
+                    .is_some_and(|it| mounts(&state, it, task, &binding.name))
+            {
+                slots::stop(draft, task);
+            }
         }
     }
 }
@@ -112,8 +130,9 @@ fn adopt(draft: &mut Draft, service: &Service) {
             && !used_on(state, service, Some(slot), &name).is_empty()
             && let [node] = Vec::from_iter(used_by_any_on(state, &name))[..]
             && !is_one_of_several(state, &name, node)
+            && forks::unknown(state, &name).next().is_none()
         {
-            let mark = state.new_mark(VolumeStage::Adopted);
+            let mark = state.new_mark(&name, VolumeStage::Adopted);
             draft.decide(Command::BindVolume { name, node, mark, markers: BTreeSet::new() });
         }
     }

@@ -8,7 +8,10 @@ use weft_model::{
     spec::{Availability, Mount, Reservations},
 };
 
-use crate::affinity::{self, Conflict};
+use crate::{
+    affinity::{self, Conflict},
+    volumes::defined,
+};
 
 /// Reason why a node is unsuitable for a task.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,6 +35,8 @@ pub(crate) enum FilterReason {
     },
     /// The named network or volume driver does not answer on the node.
     Plugin(String),
+    /// The named volume was created with options, but not on this node.
+    Volume(String),
     /// Another task has this port in host mode.
     HostPort(String),
     /// The maximum number of replicas per node is reached.
@@ -182,17 +187,27 @@ fn reserved(tasks: &[&Task], amount: fn(&Reservations) -> u64) -> u64 {
 /// Returns why the node with a task's volume does not take the task, and a hint.
 pub(crate) fn explain_home(node: &Node, volume: &str, reason: FilterReason) -> (String, String) {
     let name = &node.description.hostname;
-    let forget = format!("to start elsewhere with an empty volume: weft volume forget {volume}");
+    let or = |way: String| match node.description.volumes.defined.contains(volume) {
+        true => defined::HINT.to_owned(),
+        false => way,
+    };
     let (why, hint) = match &reason {
         FilterReason::OutOfTouch => {
             let how = if node.state == NodeState::Down { "down" } else { "unreachable" };
-            (format!("is {how}"), format!("start {name}; {forget}"))
+            let back =
+                if node.left { format!("let {name} join again") } else { format!("start {name}") };
+            let or = or(format!(
+                "from a backup: weft volume restore {volume} FILE --node NODE; to start elsewhere \
+                 with an empty volume: weft volume forget {volume}"
+            ));
+            (format!("is {how}"), format!("{back}; {or}"))
         }
         FilterReason::Unavailable(how) => {
             (format!("is {how}"), format!("weft node update --availability active {name}"))
         }
         FilterReason::Constraint(constraint) => {
-            (format!("does not satisfy {constraint}"), format!("change the constraint; {forget}"))
+            let or = or(format!("or move the data: weft volume move {volume} NODE"));
+            (format!("does not satisfy {constraint}"), format!("change the constraint; {or}"))
         }
         _ => {
             let reasons = Reasons::from([(reason, 1)]);
@@ -223,6 +238,7 @@ pub(crate) fn explain(reasons: &Reasons) -> String {
                 FilterReason::Affinity(conflict) => conflict.explain(&nodes),
                 FilterReason::Platform => format!("unsupported platform on {nodes}"),
                 FilterReason::Plugin(name) => format!("missing plugin on {nodes}: {name}"),
+FilterReason::Volume(name) => format!("volume {name} is not defined on {nodes}"),
                 FilterReason::HostPort(port) => {
                     format!("host-mode port {port} already in use on {nodes}")
                 }
@@ -264,6 +280,7 @@ pub(crate) fn hint(reasons: &Reasons, overlaps: bool) -> &'static str {
         Some(FilterReason::Affinity(conflict)) => conflict.hint(),
         Some(FilterReason::Platform) => "use an image for the architecture of the nodes",
         Some(FilterReason::Plugin(_)) => "start the plugin on the nodes: weft plugin install NAME",
+        Some(FilterReason::Volume(_)) => defined::HINT,
         Some(FilterReason::HostPort(_)) => "scale down, add nodes, or publish with mode=ingress",
         Some(FilterReason::NoIpv6) => {
             "boot the node without ipv6.disable=1, or use a network without IPv6"

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use weft_model::{Command, Desired, ServiceId, Task, TaskId, object::Slot};
 
-use crate::{draft::Draft, slots::was_retired};
+use crate::{draft::Draft, slots::was_retired, volumes::has_started};
 
 /// Deletes tasks that were to be removed and have ended, and all but the newest tasks in each
 /// slot's history.
@@ -32,7 +32,10 @@ pub(crate) fn run(draft: &mut Draft) {
         // While its successors fail, a replaced task shows that the slot is part of a batch.
         let is_failing = tasks.iter().any(|task| task.attempt > 0 && task.is_live());
         let retired = tasks.iter().find(|task| is_failing && was_retired(task)).map(|task| task.id);
-        let is_needed = |task: &Task| is_success(task) || Some(task.id) == retired;
+        // The last task that had the volumes shows where they are.
+        let user = tasks.iter().find(|task| has_started(task));
+        let user = user.filter(|task| !task.container.mounts.is_empty()).map(|task| task.id);
+        let is_needed = |task: &Task| is_success(task) || [retired, user].contains(&Some(task.id));
         let old = tasks.iter().skip(kept as usize).filter(|task| !is_needed(task));
         gone.extend(old.map(|task| task.id));
     }

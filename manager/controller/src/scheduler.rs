@@ -13,8 +13,8 @@ use crate::{
     draft::Draft,
     filter::{self, FilterReason, Reasons},
     load::Load,
-    start_order,
-    volumes::{self, Home, Waiver, sharing},
+    slots, start_order,
+    volumes::{self, Home, Waiver, defined, sharing, writers},
 };
 
 /// Reason why a task has no node, and a hint.
@@ -37,6 +37,7 @@ pub(crate) fn run(draft: &mut Draft) {
     // If no node is suitable for one replica, none is for the next of the same spec.
     let mut unplaceable: BTreeMap<(ServiceId, u64), Obstacle> = BTreeMap::new();
     let mut dependencies = BTreeMap::new();
+    let leaving = writers::Leaving::default();
     for task in waiting {
         if draft.is_full() {
             return;
@@ -51,7 +52,8 @@ pub(crate) fn run(draft: &mut Draft) {
         let dependency = dependencies.entry(service.id).or_insert_with(dependency).clone();
         let (home, before) = (volumes::home(state, &service, task.slot), predecessor(&load, &task));
         let is_like_others =
-            matches!((&home, task.slot, before), (Home::Anywhere, Slot::Replica(_), None));
+            matches!((&home, task.slot, before), (Home::Anywhere, Slot::Replica(_), None))
+                && defined::places(state, &service, task.slot).is_empty();
         let same = (task.service, task.spec_version);
         let known = unplaceable.get(&same).filter(|_| is_like_others).cloned();
         let placed = match dependency.or(known) {
@@ -60,6 +62,10 @@ pub(crate) fn run(draft: &mut Draft) {
         };
         match placed {
             Ok(node) => {
+                if let Some((writer, volume)) = leaving.awaited(state, &task) {
+                    await_writer(draft, &task, &writer, &volume);
+                    continue;
+                }
                 bind::bind(draft, &task, node.id);
                 draft.decide(Command::Assign { task: task.id, node: node.id });
                 load.add(service.id, node);
@@ -71,6 +77,22 @@ pub(crate) fn run(draft: &mut Draft) {
                 }
             }
         }
+    }
+}
+
+fn await_writer(draft: &mut Draft, task: &Task, writer: &Task, volume: &str) {
+    let state = draft.state().clone();
+    let is_stuck =
+        writer.is_live() && state.service(writer.service).is_some_and(|it| it.is_paused());
+    let hint = is_stuck.then(|| format!("weft service ps {}", writer.service_name));
+    let reason = format!("waiting for {} to release volume {volume}", writer.name());
+    set_pending(draft, task, &(reason, hint.unwrap_or_default()));
+    // Services that exchange their volumes would each wait for the other's successor.
+    let own = state.tasks_of(task.service).filter(|old| old.slot == task.slot && old.is_live());
+    for old in
+        own.filter(|old| writer.is_live() && !is_stuck && !writers::left_by(&state, old).is_empty())
+    {
+        slots::stop(draft, old);
     }
 }
 
@@ -135,6 +157,9 @@ fn check_home(
     task: &Task,
     node: &Node,
 ) -> Result<(), FilterReason> {
+    if let Some(name) = defined::missing(&defined::places(state, service, task.slot), node.id) {
+        return Err(FilterReason::Volume(name));
+    }
     let mut service = service.clone();
     match volumes::waiver(state, &service, task, node.id) {
         Waiver::Placement => Arc::make_mut(&mut service.spec).placement.constraints.clear(),
@@ -162,6 +187,7 @@ fn choose(
     let mut slot = own.slots.get(&task.slot).into_iter().flatten().filter(|old| old.is_live());
     let planned = slot.find_map(|old| service.rebalance.get(&old.id));
     let followers = sharing::followers(state, service, task);
+    let places = defined::places(state, service, task.slot);
     for (tasks, node) in load.nodes() {
         let barred = followers.iter().filter(|other| !constraints::allows(other, node)).count();
         let is_same = before == Some(node.id);
@@ -180,7 +206,8 @@ fn choose(
         if best.as_ref().is_some_and(|(best, _)| *best <= rank) {
             continue;
         }
-        match filter::check(state, service, task, node) {
+        let missing = defined::missing(&places, node.id).map(FilterReason::Volume);
+        match missing.map_or_else(|| filter::check(state, service, task, node), Err) {
             Ok(()) if is_ideal => return Ok(Arc::clone(node)),
             Ok(()) => best = Some((rank, node)),
             Err(FilterReason::NotItsNode) => {}

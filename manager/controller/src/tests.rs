@@ -2,6 +2,7 @@
 
 mod affinity;
 mod closed;
+mod copies;
 mod handover;
 mod moves;
 mod placing;

@@ -1,21 +1,23 @@
 //! Which volumes of a service are bound to a node, and where the data of an unbound one is.
 
+pub(crate) mod defined;
+pub mod forks;
 mod home;
 pub mod notices;
 pub(crate) mod sharing;
 mod stay;
+pub mod writers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use weft_model::{
-    Desired, NodeId, Service, State, Task, TaskState,
-    object::Slot,
+    Desired, Node, NodeId, Service, State, Task, TaskState,
+    object::{NodeVolumes, Slot},
     schema::Level,
     spec::{Access, ContainerSpec, Mount, VolumeScope},
 };
 
 use crate::templates;
-pub(crate) use home::superseded;
 pub use home::{Home, home, is_exclusive};
 pub(crate) use stay::{Waiver, waiver};
 
@@ -142,6 +144,12 @@ pub fn has_started(task: &Task) -> bool {
         )
 }
 
+/// Returns the task of a slot that has had its volumes last.
+fn last_started<'a>(state: &'a State, service: &Service, slot: Slot) -> Option<&'a Task> {
+    let started = state.tasks_of(service.id).filter(|it| it.slot == slot && has_started(it));
+    started.map(|task| &**task).max_by_key(|it| (it.is_live(), it.status.since, it.meta.created))
+}
+
 /// Returns the nodes on which the slots of a service use a volume: where their tasks run, or else
 /// where the last one ran. `only` selects one slot.
 pub fn used_on(
@@ -181,6 +189,18 @@ pub fn used_by_any_on(state: &State, name: &str) -> BTreeSet<NodeId> {
 pub fn copies(state: &State, name: &str) -> BTreeSet<NodeId> {
     let nodes = state.nodes().filter(|node| node.description.volumes.filled.contains_key(name));
     nodes.map(|node| node.id).filter(|node| !state.is_forgotten(name, *node)).collect()
+}
+
+/// Returns the volumes of a node that have the data of services, but no binding to it.
+pub fn unbound_data(state: &State, node: &Node) -> Vec<String> {
+    let judged = state.copies_on(node);
+    let filled = node.description.volumes.filled.iter().filter(|(name, generation)| {
+        (**generation > 0 || judged.contains_key(*name))
+            && !name.contains(NodeVolumes::MOVED)
+            && !state.is_forgotten(name, node.id)
+            && state.binding(name).is_none_or(|it| it.node != node.id)
+    });
+    filled.map(|(name, _)| name.clone()).collect()
 }
 
 /// Returns the name of a node, or its ID if it has been removed.

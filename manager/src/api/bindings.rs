@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use tonic::{Code, Request, Response, Status};
 use weft_manager_controller::{
     ids::IdSource,
-    volumes::{self, node_name},
+    volumes::{self, forks, node_name},
 };
 use weft_model::{
     Command, Desired, NodeId, State, Task,
@@ -30,7 +30,13 @@ impl BindingService for Api {
             ..shown(&state, binding)
         };
         let bindings = state.bindings().map(|binding| &**binding).map(with_users).collect();
-        Ok(Response::new(v1::ListBindingsResponse { bindings }))
+        let forks = forks::all(&state).into_iter().map(|it| v1::VolumeFork {
+            name: it.volume,
+            node_id: it.node.to_string(),
+            message: it.text,
+            hint: it.hint,
+        });
+        Ok(Response::new(v1::ListBindingsResponse { bindings, forks: forks.collect() }))
     }
 
     async fn locate(
@@ -72,7 +78,7 @@ impl BindingService for Api {
             if request.check_only {
                 return Ok((Vec::new(), v1::BindVolumeResponse { notices }));
             }
-            let (mark, markers) = (state.new_mark(VolumeStage::Adopted), BTreeSet::new());
+            let (mark, markers) = (state.new_mark(name, VolumeStage::Adopted), BTreeSet::new());
             commands.push(Command::UnbindVolume { name: name.clone(), forget: others });
             commands.push(Command::BindVolume { name: name.clone(), node: node.id, mark, markers });
             Ok((commands, v1::BindVolumeResponse { notices }))
@@ -89,7 +95,8 @@ impl BindingService for Api {
         let name = &request.name;
         check_volume_name(name).map_err(|error| invalid(&error))?;
         let choice = |state: &State, _: &mut dyn IdSource| {
-            let forget = known_copies(state, name);
+            let mut forget = known_copies(state, name);
+            forget.extend(forks::unknown(state, name).map(|node| node.id));
             if forget.is_empty() {
                 let message = format!("volume {name} is not bound to a node");
                 return Err(hinted(Code::NotFound, message, Some("weft volume ls --cluster")));
@@ -131,6 +138,8 @@ impl BindingService for Api {
 fn known_copies(state: &State, name: &str) -> BTreeSet<NodeId> {
     let mut nodes = volumes::copies(state, name);
     nodes.extend(volumes::used_by_any_on(state, name));
+    // Nobody has seen what these have, so it shows as a fork when they return.
+    forks::unknown(state, name).for_each(|node| _ = nodes.remove(&node.id));
     nodes.extend(state.binding(name).map(|binding| binding.node));
     nodes
 }

@@ -141,7 +141,15 @@ impl VolumeMoveService for Api {
         let after = state.attempt(&Proposal { request: None, now, commands });
         let notices =
             after.map(|(after, _)| forecast::evictions(&after, &node)).unwrap_or_default();
-        Ok(Response::new(v1::PlanDrainResponse { moves, tasks, obstacles, drained, notices }))
+        let staying = volumes::unbound_data(&state, &node);
+        Ok(Response::new(v1::PlanDrainResponse {
+            staying,
+            moves,
+            tasks,
+            obstacles,
+            drained,
+            notices,
+        }))
     }
 
     async fn report(
@@ -249,18 +257,20 @@ async fn measured(
     plan: Vec<(Group, Result<NodeId, Obstacle>)>,
 ) -> Vec<v1::VolumeMove> {
     let deadline = tokio::time::Instant::now() + MEASURE;
-    let ask = |node: NodeId, volumes: Vec<String>| async move {
+    let ask = |node: NodeId, volumes: Vec<String>, paths| async move {
         let address = state.node(node)?.description.address.to_string();
         let mut client =
             VolumePeerServiceClient::new(manager.core.channels.node(&address, node).ok()?);
-        let answer = client.measure(v1::MeasureVolumesRequest { volumes });
+        let answer = client.measure(v1::MeasureVolumesRequest { volumes, paths });
         Some(tokio::time::timeout_at(deadline, answer).await.ok()?.map(Response::into_inner))
     };
     let mut all: Vec<v1::VolumeMove> = Vec::new();
     for (group, target) in plan {
         let mut shown = show::planned(state, &group, target.clone());
         if let Ok(target) = target {
-            match tokio::join!(ask(group.node, shown.volumes.clone()), ask(target, Vec::new())) {
+            let paths = state.host_paths(&group.spec(target, false));
+            let source = ask(group.node, shown.volumes.clone(), Default::default());
+            match tokio::join!(source, ask(target, Vec::new(), paths)) {
                 (Some(Ok(from)), Some(Ok(to))) => {
                     let earlier =
                         all.iter().filter(|it| it.target == shown.target && it.error.is_empty());
@@ -274,7 +284,9 @@ async fn measured(
                             (error, format!("weft --node {} system df", shown.target));
                     }
                 }
-                (Some(Err(status)), _) if status.code() == Code::FailedPrecondition => {
+                (Some(Err(status)), _) | (_, Some(Err(status)))
+                    if status.code() == Code::FailedPrecondition =>
+                {
                     shown.error = status.message().to_owned();
                 }
                 _ => {}

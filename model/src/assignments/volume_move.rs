@@ -8,7 +8,8 @@ use super::{Assignments, Item, Key};
 use crate::{
     id::{MoveId, NodeId},
     object::{MoveSpec, MoveStage, Task, VolumeMove},
-    spec::ContainerSpec,
+    schema::is_default,
+    spec::{ContainerSpec, Missing, Mount},
     state::State,
 };
 
@@ -23,6 +24,9 @@ pub struct MoveItem {
     pub address: Option<SocketAddr>,
     /// One task for each image that the target will need. Its container names only the image.
     pub images: Vec<Task>,
+    /// See [`State::host_paths`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub paths: BTreeMap<String, String>,
 }
 
 impl Assignments {
@@ -52,9 +56,32 @@ impl State {
                 stage: found.stage,
                 address: self.node(found.spec.source).map(|source| source.description.address),
                 images: if pulls { self.images_of(found) } else { Vec::new() },
+                paths: if pulls { self.host_paths(&found.spec) } else { BTreeMap::new() },
             };
             items.insert(Key::Move(found.id), Item::Move(Arc::new(item)));
         }
+    }
+
+    /// Returns the paths without which the services of a move do not start on its target, each with
+    /// the name of a service.
+    pub fn host_paths(&self, spec: &MoveSpec) -> BTreeMap<String, String> {
+        let mut paths = BTreeMap::new();
+        for service in spec.services.iter().filter_map(|id| self.service(*id)) {
+            let container = &service.spec.container;
+            let devices = container.devices.iter().filter_map(|it| it.split(':').next());
+            let sources = container.mounts.iter().filter_map(|mount| match mount {
+                Mount::Bind { source, missing: Missing::Refuse, .. } => Some(source),
+                Mount::Volume { options, driver, .. } if driver.is_empty() => {
+                    // Two slashes begin the name of an SMB share.
+                    options.get("device").filter(|device| !device.starts_with("//"))
+                }
+                _ => None,
+            });
+            let all = sources.map(String::as_str).chain(devices);
+            let literal = all.filter(|path| path.starts_with('/') && !path.contains("{{"));
+            paths.extend(literal.map(|path| (path.to_owned(), service.spec.name.clone())));
+        }
+        paths
     }
 
     fn images_of(&self, found: &VolumeMove) -> Vec<Task> {

@@ -9,7 +9,10 @@ use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher24;
 
 use super::Meta;
-use crate::id::{NodeId, TaskId};
+use crate::{
+    id::{NodeId, TaskId},
+    schema::is_default,
+};
 
 /// The node on which the tasks that mount a volume run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,6 +46,15 @@ pub enum VolumeStage {
     Marked,
 }
 
+/// The managers' verdict on a volume that is not bound to the node that has it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CopyStatus {
+    /// A service would mount it, or it may be the last copy.
+    Needed,
+    /// The copy of this generation has been replaced by one on another node, or forgotten.
+    GivenUp(u64),
+}
+
 /// The named volumes of a node that matter to the placement of tasks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeVolumes {
@@ -50,11 +62,33 @@ pub struct NodeVolumes {
     pub filled: BTreeMap<String, u64>,
     /// Volumes that mount another file system, such as NFS, and the digests of their options.
     pub mounted: BTreeMap<String, u64>,
+    /// The mounted volumes that another node has only if it defines them too: all but a tmpfs, and
+    /// those that a plugin has on all nodes.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub defined: BTreeSet<String>,
+    /// Volumes without files that were bound, and their generations.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub empty: BTreeMap<String, u64>,
+    /// Volumes whose record on the disk says that they were given up.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub given_up: BTreeSet<String>,
+    /// Set by a recovery of the cluster, until the node reports again: it may have a later copy
+    /// than any binding up to this generation.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub unknown_after: Option<u64>,
 }
 
 impl NodeVolumes {
     /// Maximum number of names of each kind that a node reports.
     pub const MAX: usize = 1_024;
+
+    /// Separates the name of a volume from the ID of the move in the name of its old copy.
+    pub const MOVED: &str = ".moved-";
+
+    /// Returns the generation of a volume on the node's disk.
+    pub fn generation(&self, name: &str) -> Option<u64> {
+        self.filled.get(name).or(self.empty.get(name)).copied()
+    }
 
     /// Returns a number that stands for the options of a volume, which may contain a password.
     pub fn digest(options: &BTreeMap<String, String>) -> u64 {

@@ -64,6 +64,16 @@ impl State {
         }
         let bindings = self.changed_bindings(next);
         touched.nodes.extend(bindings.iter().flat_map(Pair::any).map(|binding| binding.node));
+        let mounts =
+            services.iter().flat_map(Pair::any).any(|it| !it.spec.container.mounts.is_empty());
+        let keeps = |node: &Node| next.bindings_to(node.id).next().is_some();
+        if mounts
+            || !self.has_same_volumes(next)
+            || nodes.iter().flat_map(Pair::any).any(|it| keeps(it))
+        {
+            let with_copies = next.nodes().filter(|node| next.unbound_on(node).next().is_some());
+            touched.nodes.extend(with_copies.map(|node| node.id));
+        }
         // The item of a move also depends on the tasks of its services.
         let moves = self.moves().chain(next.moves()).filter(|it| !it.stage.is_final());
         touched.nodes.extend(moves.flat_map(|it| [it.spec.source, it.spec.target]));

@@ -10,7 +10,7 @@ use super::{
 use crate::{
     command::Applied,
     id::{NodeId, TaskId},
-    object::{Meta, NodeVolumes, VolumeBinding, VolumeMark, VolumeStage},
+    object::{Meta, NodeState, NodeVolumes, VolumeBinding, VolumeMark, VolumeStage},
     rejected::Rejected,
 };
 
@@ -37,11 +37,19 @@ impl State {
 
     /// Returns whether the user has given up a node's copy of a volume.
     pub fn is_forgotten(&self, volume: &str, node: NodeId) -> bool {
+        let is_noted =
+            self.node(node).is_some_and(|it| it.description.volumes.given_up.contains(volume));
         self.forgotten.get(volume).is_some_and(|nodes| nodes.contains(&node))
+            || (is_noted && self.binding(volume).is_none_or(|it| it.node != node))
     }
 
-    pub fn new_mark(&self, stage: VolumeStage) -> VolumeMark {
-        VolumeMark { generation: self.revision + 1, stage }
+    /// Returns the mark for a new binding. The revision alone may be too low, because the disks
+    /// outlast a restore of the cluster.
+    pub fn new_mark(&self, volume: &str, stage: VolumeStage) -> VolumeMark {
+        let reports = self.nodes().map(|node| &node.description.volumes);
+        let known = reports.filter_map(|it| it.generation(volume).max(it.unknown_after));
+        let known = known.chain(self.binding(volume).map(|it| it.mark.generation));
+        VolumeMark { generation: known.fold(self.revision, u64::max).saturating_add(1), stage }
     }
 
     pub fn changed_bindings<'a>(&'a self, next: &'a Self) -> Vec<Pair<'a, VolumeBinding>> {
@@ -120,6 +128,10 @@ impl State {
     /// Lets a later volume count where a node has removed a forgotten one.
     pub(super) fn note_removed_volumes(&mut self, node: NodeId, now: &NodeVolumes) {
         let Some(before) = self.node(node).cloned() else { return };
+        // Such a copy may have come back into use after the backup. The node's disk will tell.
+        if now.unknown_after.is_some() {
+            self.forgotten.clone().keys().for_each(|name| self.unforget(name, node));
+        }
         let had = before.description.volumes.filled.keys();
         for name in had.filter(|name| !now.filled.contains_key(*name)) {
             self.unforget(name, node);
@@ -148,12 +160,17 @@ impl State {
             return Ok(());
         }
         let noun = if volumes.len() == 1 { "volume" } else { "volumes" };
+        let first = match self.node(id) {
+            Some(node) if node.left => format!("let {name} join again, then "),
+            Some(node) if node.state != NodeState::Ready => format!("start {name}, then "),
+            Some(_) | None => String::new(),
+        };
         Err(Rejected::Forbidden {
             what: format!("node {name} cannot be removed"),
             why: format!("it has the data of {noun} {}", volumes.join(", ")),
             hint: format!(
-                "to move the data: weft node drain {name}; to give it up: weft volume forget {}; \
-                 or weft node rm --force {name}",
+                "to move the data: {first}weft node drain {name}; to give it up: weft volume \
+                 forget {}; or weft node rm --force {name}",
                 volumes.join(" ")
             ),
         })

@@ -163,7 +163,7 @@ pub fn description(description: &NodeDescription) -> v1::NodeDescription {
         memory,
         used_prefixes,
         wide_routes,
-        volumes: NodeVolumes { filled, mounted },
+        volumes: NodeVolumes { filled, mounted, defined, empty, given_up, unknown_after: _ },
         local_networks,
         certificate_expires,
         plugins,
@@ -194,6 +194,9 @@ pub fn description(description: &NodeDescription) -> v1::NodeDescription {
         wide_routes: wide_routes.iter().map(ToString::to_string).collect(),
         filled_volumes: filled,
         mounted_volumes: mounted,
+        defined_volumes: defined.into_iter().collect(),
+        empty_volumes: empty,
+        given_up_volumes: given_up.into_iter().collect(),
         local_networks: local_networks.into_iter().collect(),
         certificate_expires_at: certificate_expires.map(value::timestamp),
         plugins: self::plugins(&plugins),
@@ -232,6 +235,9 @@ pub fn description_of(wire: &v1::NodeDescription) -> Result<NodeDescription, Inv
         wide_routes,
         filled_volumes,
         mounted_volumes,
+        defined_volumes,
+        empty_volumes,
+        given_up_volumes,
         local_networks,
         certificate_expires_at,
         plugins,
@@ -293,6 +299,10 @@ pub fn description_of(wire: &v1::NodeDescription) -> Result<NodeDescription, Inv
         volumes: NodeVolumes {
             filled: volumes(&filled_volumes)?,
             mounted: volumes(&mounted_volumes)?,
+            defined: volume_names(defined_volumes)?,
+            empty: volumes(&empty_volumes)?,
+            given_up: volume_names(given_up_volumes)?,
+            unknown_after: None,
         },
         certificate_expires: certificate_expires_at.as_ref().map(value::time),
         plugins: plugins.map(|v1::NodePlugin { kind, name }| NodePlugin { kind, name }).collect(),
@@ -317,6 +327,11 @@ const NETWORK_NAME_MAX: usize = 255;
 fn volumes(wire: &BTreeMap<String, u64>) -> Result<BTreeMap<String, u64>, Invalid> {
     let kept = wire.iter().take(NodeVolumes::MAX);
     kept.map(|(name, value)| check_volume_name(name).map(|()| (name.clone(), *value))).collect()
+}
+
+fn volume_names(wire: Vec<String>) -> Result<BTreeSet<String>, Invalid> {
+    let kept = wire.into_iter().take(NodeVolumes::MAX);
+    kept.map(|name| check_volume_name(&name).map(|()| name)).collect()
 }
 
 /// Accepts a short text that can be shown in tables.
@@ -353,6 +368,10 @@ mod tests {
             volumes: NodeVolumes {
                 filled: [("db".into(), 7)].into(),
                 mounted: [("nfs".into(), 9)].into(),
+                defined: ["nfs".into()].into(),
+                empty: [("spare".into(), 8)].into(),
+                given_up: ["db".into()].into(),
+                unknown_after: None,
             },
             certificate_expires: Some(weft_model::Time(1_900_000_000_000)),
             plugins: [NodePlugin { kind: "Volume".into(), name: "acme/disk:2".into() }].into(),

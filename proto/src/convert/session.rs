@@ -189,6 +189,7 @@ mod tests {
             data_path: "10.0.0.1".parse().unwrap(),
             number: 7,
             tunnel: Some(TunnelItem { generations: vec![2, 1] }),
+            copies: [].into(),
             relaying: None,
             volumes: Default::default(),
             sites: Default::default(),

@@ -82,7 +82,8 @@ fn move_that_is_refused_or_cancelled_leaves_the_service_on_the_source() {
     let disk = lab.host(2).state_dir().join("volumes").display().to_string();
     lab.host(2).sh(&format!("mkdir -p {disk}; mount -t tmpfs -o size=81m weft {disk}")).ok();
     sh("weft node update --availability pause n2").ok();
-    sh(&format!("{CREATE} --name db --mount src=data,dst=/data $IMAGE sleep 1000")).ok();
+    let mounts = "--mount src=data,dst=/data --mount type=bind,src=$PWD/conf,dst=/conf";
+    sh(&format!("mkdir conf; {CREATE} --name db {mounts} $IMAGE sleep 1000")).ok();
     in_volume(lab.host(1), "head -c 3000000 /dev/urandom >big; echo orders >table");
     let task = sh("weft service ps -q db").ok();
 
@@ -97,6 +98,11 @@ fn move_that_is_refused_or_cancelled_leaves_the_service_on_the_source() {
     }
     sh("weft node update --availability active n1").ok();
     lab.host(2).sh(&format!("mount -o remount,size=200m {disk}")).ok();
+    sh("mv conf away").ok();
+    for command in ["weft node drain --plan n1", "weft volume move data n2"] {
+        sh(command).refused(1, &["data stays on n1", "/conf on the target"]);
+    }
+    sh("mv away conf").ok();
     sh("weft run -d --name shell -v data:/data $IMAGE sleep 1000").ok();
     sh("weft volume move data n2").refused(1, &["container shell uses volume data"]);
     sh("weft rm -f shell").ok();
@@ -111,6 +117,7 @@ fn move_that_is_refused_or_cancelled_leaves_the_service_on_the_source() {
     shows(&lab, "cat move.sealed", "held");
     assert_eq!(sh("weft volume move -d data n2").ok(), id);
     shows(&lab, "weft service ps --no-trunc db", "volume data is moving to n2");
+    sh("weft cluster leave").refused(1, &["volume data, which is being moved"]);
     sh("weft volume move --cancel data").ok();
     shows(&lab, "weft exec db.1 sh -c 'echo more >/data/table' && echo runs", "runs");
     fs::remove_file(&hold).unwrap();

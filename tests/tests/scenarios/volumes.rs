@@ -1,5 +1,7 @@
 //! Volumes of services: tasks stay with their data, and commands say what becomes of it.
 
+mod copies;
+
 use std::time::Duration;
 
 use weft_tests::{Lab, Output, eventually};

@@ -186,6 +186,7 @@ mod tests {
             data_path: "10.0.0.1".parse().unwrap(),
             number: 1,
             tunnel: Some(TunnelItem { generations: generations.to_vec() }),
+            copies: [].into(),
             relaying: None,
             volumes: Default::default(),
             sites: Default::default(),

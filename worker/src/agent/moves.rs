@@ -20,7 +20,7 @@ use weft_model::{
     Assignments, State,
     assignments::{Item, Key},
     id::MoveId,
-    object::{MoveStage, VolumeStage},
+    object::{CopyStatus, MoveStage, VolumeStage},
 };
 use weft_worker_runtime::{failpoint, volumes};
 
@@ -30,7 +30,7 @@ use crate::{
     usage::Usage,
 };
 use node::{Failure, Part, on_disk};
-pub(crate) use node::{free_space, running_user};
+pub(crate) use node::{check_paths, free_space, running_user};
 
 const RETRY: Duration = Duration::from_secs(2);
 /// Interval at which old copies are checked for their age.
@@ -45,6 +45,7 @@ pub async fn run(
     let (mut assigned, managers) = (context.assigned.clone(), Arc::new(managers));
     let (mut parts, mut running) = (BTreeMap::new(), JoinSet::new());
     let mut tidy_at = tokio::time::Instant::now();
+    let mut recorded = Default::default();
     loop {
         let (source, assignments) = assigned.borrow_and_update().clone();
         let now = tokio::time::Instant::now();
@@ -71,7 +72,13 @@ pub async fn run(
                 ids.contains(id)
             });
             while running.try_join_next().is_some() {}
-            if tidy_at <= now {
+            let adopted = own.volumes.iter().filter(|(_, it)| it.stage == VolumeStage::Adopted);
+            let news = (
+                Vec::from_iter(adopted.map(|(name, mark)| (name.clone(), *mark))),
+                own.copies.clone(),
+            );
+            if tidy_at <= now || news != recorded {
+                recorded = news;
                 let state = local.as_ref().map(|local| Arc::clone(&local.borrow()));
                 let tidied = tidy(&context, state.as_deref(), &assignments).await;
                 let tidied = tidied.inspect_err(
@@ -134,20 +141,24 @@ async fn persist<F: Future<Output = Result<(), Failure>>>(step: impl Fn() -> F) 
 async fn tidy(
     context: &Context,
     local: Option<&State>,
-    assignments: &Assignments,
+    assignments: &Arc<Assignments>,
 ) -> Result<(), Failure> {
     let (bound, moves) =
         (volumes::bound(assignments), assignments.moves().map(|(id, _)| id).collect());
     let usage = Usage::collect(&*context.runtime, local).await?;
+    let (copies, assignments) = (volumes::copies(assignments), Arc::clone(assignments));
     on_disk(context, move |volumes| {
         // A move may have ended between its switch and this node's hearing of it.
         for (name, mark) in bound.iter().filter(|(_, mark)| mark.stage == VolumeStage::Marked) {
             volumes.take_in(name, mark.generation)?;
         }
         volumes.discard_staged(&moves)?;
-        volumes.expire(SystemTime::now(), |name| {
-            bound.contains_key(name) || usage.of_volume(name).next().is_some()
-        })
+        let is_used =
+            |name: &str| bound.contains_key(name) || usage.of_volume(name).next().is_some();
+        let is_needed = |name: &str| copies.get(name) == Some(&CopyStatus::Needed);
+        volumes.expire(SystemTime::now(), is_used, is_needed)?;
+        // Last, because it fails on a full disk.
+        volumes.record(&assignments)
     })
     .await
 }

@@ -15,7 +15,7 @@ use weft_worker_transfer::{self as transfer, Progress};
 
 use super::{Reply, Sources, blocking, internal, parts::Answers, refusal};
 use crate::{
-    agent::moves::{free_space, running_user},
+    agent::moves::{check_paths, free_space, running_user},
     cluster::{Assigned, Source},
 };
 
@@ -88,7 +88,9 @@ impl VolumePeerService for Sources {
         request: Request<v1::MeasureVolumesRequest>,
     ) -> Reply<v1::MeasureVolumesResponse> {
         let (volumes, mut size) = (Volumes::new(&self.state_dir), 0);
-        for name in request.into_inner().volumes {
+        let v1::MeasureVolumesRequest { volumes: names, paths } = request.into_inner();
+        blocking(move || check_paths(&paths)).await?.map_err(Status::failed_precondition)?;
+        for name in names {
             let volumes = volumes.clone();
             size += size_of(&movable(blocking(move || volumes.get(&name)).await?)?).await?;
         }
@@ -166,13 +168,21 @@ mod tests {
             number: 1,
             tunnel: None,
             volumes: ["data", "logs"].map(|name| (name.to_owned(), mark)).into(),
+            copies: [].into(),
             relaying: None,
             sites: [].into(),
         };
         let is_granted = |caller, volume: &str, stage, origin| {
             let volumes = [("data".to_owned(), mark)].into();
             let spec = MoveSpec { volumes, source, target, services: [].into(), drains: false };
-            let item = MoveItem { spec, generation: 2, stage, address: None, images: Vec::new() };
+            let item = MoveItem {
+                spec,
+                generation: 2,
+                stage,
+                address: None,
+                images: Vec::new(),
+                paths: [].into(),
+            };
             let items =
                 [(Key::Node, Item::Node(own.clone())), (Key::Move(id), Item::Move(item.into()))];
             let assignments = Assignments { revision: 2, items: items.into_iter().collect() };

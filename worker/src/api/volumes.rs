@@ -1,8 +1,9 @@
 //! Service for the volumes of this node.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use tonic::{Code, Request, Response, Status};
+use weft_model::Assignments;
 use weft_proto::{
     convert::{
         environment::shown_to,
@@ -40,15 +41,17 @@ impl VolumeApi {
         blocking(move || work(&volumes)).await?.map_err(status)
     }
 
-    /// Returns the names of the volumes that are bound to this node.
-    fn bound(&self) -> BTreeSet<String> {
-        volumes::bound(&self.sources.assigned.borrow().1).into_keys().collect()
+    fn assigned(&self) -> Arc<Assignments> {
+        Arc::clone(&self.sources.assigned.borrow().1)
     }
 
     /// Frees the binding of a volume, whose next task would otherwise fail. Returns whether it had one.
     async fn release(&self, name: &str) -> Result<bool, Status> {
         let leader = self.sources.local.as_ref().and_then(|local| local.backend.leader());
-        let Some(leader) = leader.filter(|_| self.bound().contains(name)) else { return Ok(false) };
+        let Some(leader) = leader.filter(|_| volumes::bound(&self.assigned()).contains_key(name))
+        else {
+            return Ok(false);
+        };
         let release = |channel| async move {
             let request = v1::ReleaseVolumeRequest { name: name.to_owned() };
             BindingServiceClient::new(channel).release(request).await
@@ -85,8 +88,8 @@ impl VolumeApi {
         })
     }
 
-    /// Removes the anonymous volumes that no container uses, and with `all` the named ones. Bound
-    /// volumes stay: their services may only be between two tasks.
+    /// Removes the anonymous volumes that no container uses, and with `all` the named ones. The data
+    /// of services stays: they may only be between two tasks.
     async fn remove_unused(&self, all: bool) -> Result<v1::PruneVolumesResponse, Status> {
         let usage = self.sources.usage().await?;
         let (mut removed, mut bound, mut reclaimed) = (Vec::new(), Vec::new(), 0);
@@ -97,7 +100,7 @@ impl VolumeApi {
             if !unused || is_elsewhere || !(all || volume.is_anonymous()) {
                 continue;
             }
-            if self.bound().contains(&volume.name) {
+            if volume.is_kept(&self.assigned()) {
                 bound.push(volume.name);
                 continue;
             }
@@ -138,7 +141,7 @@ impl VolumeService for VolumeApi {
             let volume = self.blocking(create).await?;
             let (details, usage) =
                 (self.drivers.details(&volume).await, self.sources.usage().await?);
-            let volume = Some(shown(volume, details, &usage, &self.bound(), 0));
+            let volume = Some(shown(volume, details, &usage, &self.assigned(), 0));
             Ok(v1::CreateVolumeResponse { volume })
         };
         self.retries.once(&request.request_id, &request, create).await.map(Response::new)
@@ -157,10 +160,10 @@ impl VolumeService for VolumeApi {
             ))
         };
         let (all, usage) = (self.blocking(measure).await?, self.sources.usage().await?);
-        let bound = self.bound();
+        let assigned = self.assigned();
         let volumes = all
             .into_iter()
-            .map(|(size, (volume, details))| shown(volume, details, &usage, &bound, size));
+            .map(|(size, (volume, details))| shown(volume, details, &usage, &assigned, size));
         let volumes = shown_to(request.extensions(), volumes.collect::<Vec<_>>());
         Ok(Response::new(v1::ListVolumesResponse { volumes, warnings }))
     }
@@ -179,7 +182,7 @@ impl VolumeService for VolumeApi {
                 (0, details, volume)
             }
         };
-        let volume = shown(volume, details, &self.sources.usage().await?, &self.bound(), size);
+        let volume = shown(volume, details, &self.sources.usage().await?, &self.assigned(), size);
         let volume = Some(shown_to(&caller, volume));
         Ok(Response::new(v1::GetVolumeResponse { volume }))
     }
@@ -235,7 +238,7 @@ fn shown(
     volume: Volume,
     details: Details,
     usage: &Usage,
-    bound: &BTreeSet<String>,
+    assigned: &Assignments,
     size: u64,
 ) -> v1::Volume {
     let name = |one: &Use| one.name.clone();
@@ -243,7 +246,8 @@ fn shown(
     let users: BTreeSet<_> = usage.of_volume(&volume.name).map(user).collect();
     v1::Volume {
         anonymous: volume.is_anonymous(),
-        bound: bound.contains(&volume.name),
+        bound: volume.is_bound(assigned),
+        kept: volume.is_kept(assigned),
         used_by: usage.of_volume(&volume.name).map(name).collect(),
         users: users.into_iter().collect(),
         mountpoint: match volume.driver.is_empty() {

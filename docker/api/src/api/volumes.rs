@@ -2,7 +2,7 @@
 
 use weft_docker_types::json::{
     answer::{Pruned, Volumes},
-    volume::{Create, Volume},
+    volume::{Create, Volume, is_kept},
 };
 use weft_proto::v1;
 
@@ -53,8 +53,9 @@ pub async fn prune(call: &Call) -> Reply {
     // Before version 1.42, named volumes were always included.
     let named = filter::flag(call, "all")?.unwrap_or(call.version < 42);
     let mut volumes = all(call, true).await?;
-    volumes
-        .retain(|volume| volume.used_by.is_empty() && !volume.bound && (named || volume.anonymous));
+    volumes.retain(|volume| {
+        volume.used_by.is_empty() && !is_kept(volume) && (named || volume.anonymous)
+    });
     volumes.retain(|volume| volume.driver.is_empty());
     let mut rules = filter::prune_rules(|it: &Volume| &it.labels, |it| &it.created_at);
     rules.push(("all", Rule::Applied));

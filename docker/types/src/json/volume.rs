@@ -149,7 +149,7 @@ impl Volume {
 
     pub fn with_usage(volume: v1::Volume) -> Self {
         // A bound volume is not dangling, also while its service has no container.
-        let users = volume.used_by.len().max(volume.bound.into());
+        let users = volume.used_by.len().max(is_kept(&volume).into());
         Self { usage: Some(Usage { users, size: volume.size }), ..Self::new(volume) }
     }
 }
@@ -181,4 +181,10 @@ pub fn has_driver(volume: &v1::Volume, name: &str) -> bool {
 
 fn scope(volume: &v1::Volume) -> &'static str {
     if volume.global { "global" } else { "local" }
+}
+
+/// Returns whether a volume is in use even without a container, because it has a service's data.
+pub fn is_kept(volume: &v1::Volume) -> bool {
+    // Nodes before 0.4.0 keep only bound volumes.
+    volume.kept || volume.bound
 }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use weft_model::{
-    NodeId, ServiceId, State, Task,
+    NodeId, Service, ServiceId, State, Task,
     object::{MoveSpec, Slot, VolumeMark},
     spec::Mount,
 };
@@ -77,18 +77,21 @@ impl Group {
 /// Goes by the specs and by the tasks, which differ during an update.
 fn mounts_on(state: &State, node: NodeId) -> Mounts {
     let mut mounts = Mounts::new();
-    let mut add = |slot, name: String| {
-        if state.binding(&name).is_some_and(|binding| binding.node == node) {
-            mounts.entry(slot).or_default().insert(name);
+    let mut add = |service: &Service, slot, name: String| {
+        if state
+            .binding(&name)
+            .is_some_and(|it| it.node == node && volumes::sharing::follows(state, service, it))
+        {
+            mounts.entry((service.id, slot)).or_default().insert(name);
         }
     };
     for service in state.services() {
-        volumes::all_uses(state, service).for_each(|(slot, it)| add((service.id, slot), it.name));
+        volumes::all_uses(state, service).for_each(|(slot, it)| add(service, slot, it.name));
     }
     for task in state.tasks_on(node).filter(|task| task.is_live()) {
         let Some(service) = state.service(task.service) else { continue };
         let uses = volumes::uses(state, service, &task.container, task.slot);
-        uses.into_iter().for_each(|it| add((service.id, task.slot), it.name));
+        uses.into_iter().for_each(|it| add(service, task.slot, it.name));
     }
     mounts
 }

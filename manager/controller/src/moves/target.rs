@@ -16,7 +16,7 @@ use crate::{
     forecast,
     ids::IdSource,
     orchestrator, scheduler, start_order,
-    volumes::{self, Home},
+    volumes::{self, Home, defined, forks},
 };
 
 /// Checks that a group can move to a node.
@@ -36,9 +36,8 @@ pub(super) fn check_source(state: &State, group: &Group) -> Result<(), Obstacle>
         if mark.stage == VolumeStage::Reserved {
             return Err(Obstacle::new(format!("volume {name} is being created"), ""));
         }
-        let superseded = state.binding(name).and_then(|it| volumes::superseded(state, it));
-        if let Some(Home::Nowhere { reason, hint }) = superseded {
-            return Err(Obstacle { reason, hint });
+        if let Some(doubt) = state.binding(name).and_then(|it| forks::doubt(state, it)) {
+            return Err(doubt);
         }
     }
     for task in group.holders(state).filter(|task| task.is_live()) {
@@ -128,9 +127,11 @@ pub(super) fn try_out(
     let next = draft.state();
     let obstacle = |task: &Task| {
         let (service, stuck) = (next.service(task.service)?, task.stuck.as_ref()?);
+        let is_homeless =
+            |state| matches!(volumes::home(state, service, task.slot), Home::Nowhere { .. });
         let is_up_to_node = task.status.state == TaskState::Pending
             && start_order::obstacle(next, service).is_none()
-            && !matches!(volumes::home(next, service, task.slot), Home::Nowhere { .. });
+            && !(is_homeless(next) && is_homeless(state));
         let reason = format!("{} would stay pending on {host}: {}", task.name(), stuck.reason);
         is_up_to_node.then(|| Obstacle::new(reason, &stuck.hint))
     };
@@ -147,6 +148,15 @@ fn check_node(state: &State, group: &Group, node: &Node) -> Result<(), Obstacle>
         if has_files || present.mounted.contains_key(name) {
             let hint = format!("if it is not needed: weft --node {host} volume rm {name}");
             return Err(Obstacle::new(format!("{host} has another volume named {name}"), hint));
+        }
+    }
+    for (service, slot) in
+        group.slots.iter().filter_map(|(id, it)| Some((state.service(*id)?, *it)))
+    {
+        if let Some(name) = defined::missing(&defined::places(state, service, slot), node.id) {
+            let reason =
+                format!("volume {name} of service {} is not defined on {host}", service.spec.name);
+            return Err(Obstacle::new(reason, defined::HINT));
         }
     }
     for service in group.services().into_iter().filter_map(|id| state.service(id)) {

@@ -7,13 +7,13 @@ use weft_model::{
     command::{Force, TaskReport},
     object::{NodeState, VolumeStage},
     schema,
-    spec::{Access, Availability, Mode, Mount, ServiceSpec, UpdateOrder, VolumeScope},
+    spec::{Access, Availability, Mode, Mount, Role, ServiceSpec, UpdateOrder, VolumeScope},
 };
 
 use super::world::{WEB, World};
 use crate::{fixtures::node_id, volumes::notices};
 
-fn world(nodes: u8) -> World {
+pub(super) fn world(nodes: u8) -> World {
     World::new(nodes, "10.0.0.0/24")
 }
 
@@ -30,30 +30,30 @@ pub(super) fn volume(name: &str) -> Mount {
     }
 }
 
-fn with_access(access: Access) -> Mount {
+pub(super) fn with_access(access: Access) -> Mount {
     let mut mount = volume("data");
     let Mount::Volume { access: own, .. } = &mut mount else { unreachable!() };
     *own = access;
     mount
 }
 
-fn with_data(spec: &mut ServiceSpec) {
+pub(super) fn with_data(spec: &mut ServiceSpec) {
     spec.container.mounts.push(volume("data"));
 }
 
-fn on(number: u8) -> impl FnOnce(&mut ServiceSpec) {
+pub(super) fn on(number: u8) -> impl FnOnce(&mut ServiceSpec) {
     move |spec| {
         spec.placement.constraints = vec![format!("node.hostname==n{number}").parse().unwrap()]
     }
 }
 
-fn report_copy(world: &mut World, number: u8, name: &str, generation: u64) {
+pub(super) fn report_copy(world: &mut World, number: u8, name: &str, generation: u64) {
     world.describe(number, |node| {
         node.volumes.filled.insert(name.to_owned(), generation);
     });
 }
 
-fn bindings(world: &World) -> Vec<String> {
+pub(super) fn bindings(world: &World) -> Vec<String> {
     world.state.bindings().map(|it| format!("{} {}", it.name, it.hostname)).collect()
 }
 
@@ -103,7 +103,7 @@ fn services_that_share_a_volume_run_on_its_node() {
     assert_eq!([1, 2, 3].map(|number| world.running_on(number)), [5, 0, 0]);
 }
 
-fn with_data_on(number: u8) -> impl FnOnce(&mut ServiceSpec) {
+pub(super) fn with_data_on(number: u8) -> impl FnOnce(&mut ServiceSpec) {
     move |spec| {
         with_data(spec);
         on(number)(spec);
@@ -128,7 +128,12 @@ fn services_that_constraints_keep_apart_have_a_volume_each() {
         world.update(|spec| spec.force_update += 1);
         world.finish();
         assert_eq!([1, 2, 3].map(|number| world.running_on(number)), [1, 1, 1]);
-        assert_eq!((bindings(&world).len(), world.live().len()), (0, 3));
+        assert_eq!((bindings(&world).len(), world.live().len()), (one_by_one.into(), 3));
+        // Neither a removal nor a dropped constraint gives a service the data of another.
+        world.apply(Command::RemoveService { id: weft_model::ServiceId::from_bytes([1; 32]) });
+        world.update(|spec| (spec.placement.constraints, spec.force_update) = (Vec::new(), 2));
+        world.finish();
+        assert_eq!(world.outline(), "1:new@n3");
     }
 }
 
@@ -156,11 +161,17 @@ fn shared_volume_is_bound_where_all_its_services_may_run() {
 fn task_that_never_created_its_volume_pins_nothing() {
     for node_dies in [true, false] {
         let mut world = world(2);
+        world.change_node(2, |spec| spec.role = Role::Manager);
+        world.change_node(1, |spec| spec.role = Role::Worker);
         world.web(1, with_data);
         world.run_controllers();
         assert_eq!(bindings(&world), ["data n1"]);
         if node_dies {
+            // Silence does not show that the task has not started.
             world.set_node(1, NodeState::Down);
+            world.finish();
+            world.assert_pending("volume data is on n1, which is down");
+            world.apply(Command::RemoveNode { id: node_id(1), force: Force::Yes });
         } else {
             let task = world.live()[0].id;
             let report = TaskReport {
@@ -215,7 +226,7 @@ fn readers_and_replicas_of_several_services_need_no_particular_copy() {
 }
 
 #[test]
-fn volume_that_a_node_created_with_options_is_not_bound() {
+fn volume_that_a_plugin_has_on_all_nodes_is_not_bound() {
     let mut world = world(2);
     world.web(1, with_data);
     world.settle();

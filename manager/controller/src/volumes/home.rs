@@ -1,13 +1,12 @@
 //! The nodes on which the task of a slot may run.
 
-use weft_model::{
-    NodeId, Service, State,
-    object::{Slot, VolumeBinding, VolumeStage},
-};
+use weft_model::{NodeId, Service, State, object::Slot};
 
-use super::sharing::other_owner;
-use super::{BINDINGS, Use, copies, needs_binding, node_name, used_by_any_on, used_on, uses};
-use crate::constraints::allows;
+use super::sharing::{follows, other_owner, unreachable_writer};
+use super::{
+    BINDINGS, Use, copies, defined, forks, needs_binding, node_name, used_by_any_on, used_on, uses,
+};
+use crate::{constraints::allows, moves::Obstacle};
 
 /// The nodes on which a task finds its data.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,12 +16,26 @@ pub enum Home {
     Nowhere { reason: String, hint: String },
 }
 
+impl From<Obstacle> for Home {
+    fn from(Obstacle { reason, hint }: Obstacle) -> Self {
+        Self::Nowhere { reason, hint }
+    }
+}
+
 /// Returns where a task of the service's current spec may run in this slot.
 pub fn home(state: &State, service: &Service, slot: Slot) -> Home {
     let container = &service.spec.container;
     let mut found = Home::Anywhere;
-    for usage in uses(state, service, container, slot) {
-        match (&found, home_of(state, service, slot, &usage)) {
+    let on_one_node =
+        defined::places(state, service, slot).into_iter().filter_map(|(volume, nodes)| {
+            nodes
+                .first()
+                .filter(|_| nodes.len() == 1)
+                .map(|node| Home::Node { node: *node, volume })
+        });
+    let uses = uses(state, service, container, slot);
+    for next in on_one_node.chain(uses.iter().map(|usage| home_of(state, service, slot, usage))) {
+        match (&found, next) {
             (_, Home::Anywhere) => {}
             (Home::Node { node: first, volume: one }, Home::Node { node, volume }) => {
                 if *first != node {
@@ -45,18 +58,33 @@ pub fn home(state: &State, service: &Service, slot: Slot) -> Home {
 
 fn home_of(state: &State, service: &Service, slot: Slot, usage: &Use) -> Home {
     let name = &usage.name;
-    if let Some(moving) = state.move_of(name).filter(|it| it.stage.excludes_tasks()) {
-        let reason = format!("volume {name} is moving to {}", node_name(state, moving.spec.target));
-        return Home::Nowhere { reason, hint: String::new() };
+    if !usage.writes
+        && let Some(writer) = unreachable_writer(state, service, name)
+    {
+        let (writer, own) = (&writer.spec.name, &service.spec.name);
+        return Home::Nowhere {
+            reason: format!(
+                "volume {name} belongs to {writer}, and the constraints of {own} exclude its nodes"
+            ),
+            hint: format!("give {own} the constraints of {writer}, or none"),
+        };
     }
-    let is_own = |node: &NodeId| other_owner(state, service, name, *node).is_none();
-    if let Some(binding) = state.binding(name).filter(|binding| is_own(&binding.node)) {
+    if let Some(binding) = state.binding(name).filter(|it| follows(state, service, it)) {
+        if let Some(moving) = state.move_of(name).filter(|it| it.stage.excludes_tasks()) {
+            let reason =
+                format!("volume {name} is moving to {}", node_name(state, moving.spec.target));
+            return Home::Nowhere { reason, hint: String::new() };
+        }
         let bound = || on_member(state, name, binding.node, &binding.hostname);
-        return superseded(state, binding).unwrap_or_else(bound);
+        return forks::doubt(state, binding).map_or_else(bound, Home::from);
     }
     if !needs_binding(state, service, usage) {
         return Home::Anywhere;
     }
+    if let Some(node) = forks::unknown(state, name).find(|node| allows(service, node)) {
+        return forks::awaits(state, name, node).into();
+    }
+    let is_own = |node: &NodeId| other_owner(state, service, name, *node).is_none();
     let mut nodes = used_on(state, service, Some(slot), name);
     if nodes.is_empty() || !usage.is_sole {
         nodes = used_by_any_on(state, name).into_iter().filter(is_own).collect();
@@ -86,23 +114,6 @@ fn home_of(state: &State, service: &Service, slot: Slot, usage: &Use) -> Home {
     }
 }
 
-/// Refuses a binding that is older than a copy of the volume, as after the restore of a backup.
-pub(crate) fn superseded(state: &State, binding: &VolumeBinding) -> Option<Home> {
-    let (name, mark) = (&binding.name, binding.mark);
-    let newer = state.nodes().find(|node| {
-        let generation = node.description.volumes.filled.get(name);
-        generation.is_some_and(|generation| *generation > mark.generation)
-            && mark.stage != VolumeStage::Reserved
-            && node.id != binding.node
-            && !state.is_forgotten(name, node.id)
-    })?;
-    let (bound, newer) = (&binding.hostname, &newer.description.hostname);
-    Some(Home::Nowhere {
-        reason: format!("volume {name} is bound to {bound}, but {newer} has a newer copy"),
-        hint: format!("choose one: weft volume bind {name} NODE"),
-    })
-}
-
 fn on_member(state: &State, volume: &str, node: NodeId, hostname: &str) -> Home {
     if state.node(node).is_some() {
         return Home::Node { node, volume: volume.to_owned() };
@@ -111,8 +122,8 @@ fn on_member(state: &State, volume: &str, node: NodeId, hostname: &str) -> Home 
         reason: format!("volume {volume} is on {hostname}, which was removed from the cluster"),
         hint: match state.supports(BINDINGS) {
             true => format!(
-                "if a node has the data: weft volume bind {volume} NODE; to start without it: \
-                 weft volume forget {volume}"
+                "let {hostname} join again; from a backup: weft volume restore {volume} FILE --node \
+                 NODE; to start without the data: weft volume forget {volume}"
             ),
             false => "to start without the data, scale the service to 0 and back".to_owned(),
         },

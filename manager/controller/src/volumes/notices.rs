@@ -24,12 +24,17 @@ pub fn of_service(state: &State, service: &Service) -> Vec<String> {
     notices.extend(
         slots(state, service)
             .into_iter()
+            .filter(|_| service.spec.mode.replicas().is_some())
             .filter_map(|slot| obstacle(state, service, slot))
             .take(MAX),
     );
     notices.extend(mounts.iter().filter_map(|mount| missing_driver(state, service, mount)));
     notices.extend(shared_by_replicas(state, service));
     notices.extend(kept_apart(state, service));
+    notices.extend(super::writers::twins(state, service).take(MAX).map(|(other, volume)| {
+        let (name, other) = (&service.spec.name, &other.spec.name);
+        format!("{name} and {other} run the same program on volume {volume}, and both write it")
+    }));
     let orders = [Some(service.spec.update), service.spec.rollback].into_iter().flatten();
     if orders.map(|it| it.order).any(|order| order == UpdateOrder::StartFirst)
         && is_exclusive(state, service, Slot::Replica(1))
@@ -94,13 +99,16 @@ fn kept_apart(state: &State, service: &Service) -> Vec<String> {
         let other = sharing::namesake(state, service, &volume)?;
         Some(format!(
             "{} and {} do not share volume {volume}: their constraints keep them on different \
-             nodes, so each has its own, which is not bound; use two names, or accept this with \
-             scope=node",
+             nodes, so each has its own, and at most one is bound; use two names, or accept this \
+             with scope=node",
             service.spec.name, other.spec.name
         ))
     };
     let all = uses(state, service, &service.spec.container, Slot::Replica(1));
-    all.into_iter().filter_map(notice).take(MAX).collect()
+    let has_own = |it: &super::Use| {
+        it.writes || sharing::unreachable_writer(state, service, &it.name).is_none()
+    };
+    all.into_iter().filter(has_own).filter_map(notice).take(MAX).collect()
 }
 
 fn shared_by_replicas(state: &State, service: &Service) -> Vec<String> {
@@ -109,7 +117,15 @@ fn shared_by_replicas(state: &State, service: &Service) -> Vec<String> {
     shared.retain(|usage| !usage.is_sole);
     let notice = |usage: &super::Use| {
         let volume = &usage.name;
+        if service.spec.mode.replicas().is_none() {
+            let bound = node_name(state, state.binding(volume)?.node);
+            return Some(format!(
+                "volume {volume} is on {bound}; the tasks of {name} on other nodes get another \
+                 volume of that name"
+            ));
+        }
         let node = match state.binding(volume) {
+            Some(binding) if !sharing::follows(state, service, binding) => return None,
             Some(binding) => node_name(state, binding.node),
             None if needs_binding(state, service, usage)
                 && super::used_by_any_on(state, volume).len() <= 1 =>
@@ -117,18 +133,18 @@ fn shared_by_replicas(state: &State, service: &Service) -> Vec<String> {
                 "the node".to_owned()
             }
             None => {
-                return format!(
+                return Some(format!(
                     "the replicas of {name} do not share volume {volume}: each node has its own, and \
                      a task that moves leaves its data behind; name it {volume}{{{{.Task.Slot}}}}, or \
                      accept this with scope=node"
-                );
+                ));
             }
         };
-        format!(
+        Some(format!(
             "all replicas of {name} run on {node} with volume {volume}; scope=node spreads them"
-        )
+        ))
     };
-    shared.iter().map(notice).collect()
+    shared.iter().filter_map(notice).collect()
 }
 
 /// Returns a notice if nodes have the volume already, with other options than the mount asks for.
@@ -178,7 +194,9 @@ fn anonymous(container: &ContainerSpec) -> impl Iterator<Item = &str> {
 fn in_use(state: &State, service: &Service) -> BTreeSet<String> {
     let tasks = state.tasks_of(service.id).filter(|task| task.is_live());
     let all = tasks.flat_map(|task| uses(state, service, &task.container, task.slot));
-    all.map(|usage| usage.name).filter(|name| state.binding(name).is_some()).collect()
+    all.map(|usage| usage.name)
+        .filter(|name| state.binding(name).is_some_and(|it| sharing::follows(state, service, it)))
+        .collect()
 }
 
 /// Returns the notices for the volumes that the changed spec does not keep its tasks with.
@@ -204,9 +222,7 @@ fn left_behind(state: &State, service: &Service) -> Vec<String> {
 pub fn of_removed_service(state: &State, service: &Service) -> Vec<String> {
     let kept = |volume: &String| {
         let node = node_name(state, state.binding(volume)?.node);
-        Some(format!(
-            "volume {volume} stays on {node}; to delete it: weft --node {node} volume rm {volume}"
-        ))
+        Some(format!("volume {volume} stays on {node}, for any service that mounts it"))
     };
     let name = &service.spec.name;
     let deleted = anonymous(&service.spec.container)

@@ -1,9 +1,9 @@
 //! Services that mount the same name. They share one volume if their constraints let them meet on a
 //! node; otherwise each has its own, as the members of a replicated database do.
 
-use weft_model::{NodeId, Service, State, Task};
+use weft_model::{NodeId, Service, State, Task, object::VolumeBinding};
 
-use super::{all_uses, candidates, needs_binding, used_on, uses};
+use super::{all_uses, candidates, copies, has_started, needs_binding, used_on, uses};
 use crate::constraints::allows;
 
 /// Returns the services with constraints that mount a volume.
@@ -15,13 +15,13 @@ fn constrained_users<'a>(state: &'a State, name: &'a str) -> impl Iterator<Item 
 }
 
 /// Returns whether `service` has nodes to run on, and `other` may run on none of them.
-fn is_apart(state: &State, service: &Service, other: &Service) -> bool {
+pub(super) fn is_apart(state: &State, service: &Service, other: &Service) -> bool {
     let mut nodes = state.nodes().filter(|node| allows(service, node)).peekable();
     nodes.peek().is_some() && nodes.all(|node| !allows(other, node))
 }
 
 /// Returns the service that the volume on a node belongs to, if `service` does not share it.
-pub(crate) fn other_owner<'a>(
+pub(super) fn other_owner<'a>(
     state: &'a State,
     service: &Service,
     name: &'a str,
@@ -29,10 +29,52 @@ pub(crate) fn other_owner<'a>(
 ) -> Option<&'a Service> {
     let node = state.node(node).filter(|node| !allows(service, node))?;
     // A new constraint must not part a service from its data.
-    if used_on(state, service, None, name).contains(&node.id) || state.move_of(name).is_some() {
+    if used_on(state, service, None, name).contains(&node.id)
+        || state.move_of(name).is_some_and(|it| it.spec.services.contains(&service.id))
+    {
         return None;
     }
     constrained_users(state, name).find(|it| allows(it, node) && is_apart(state, service, it))
+}
+
+/// Returns whether a service uses the bound volume of a name, and not one of its own.
+pub(crate) fn follows(state: &State, service: &Service, binding: &VolumeBinding) -> bool {
+    let name = &binding.name;
+    // A service stays with the copy that it has used beside the binding, whatever has become of the
+    // constraints and services that kept it away.
+    let has_own = state.tasks_of(service.id).any(|task| {
+        task.node.is_some_and(|node| {
+            node != binding.node
+                && has_started(task)
+                && (task.is_live()
+                    || (task.status.since > binding.meta.updated
+                        && copies(state, name).contains(&node)))
+                && !state.is_forgotten(name, node)
+                && super::mounts(state, service, task, name)
+        })
+    });
+    match has_own {
+        true => used_on(state, service, None, name).contains(&binding.node),
+        false => other_owner(state, service, name, binding.node).is_none(),
+    }
+}
+
+fn writes(state: &State, service: &Service, name: &str) -> bool {
+    all_uses(state, service).any(|(_, usage)| usage.name == name && usage.writes)
+}
+
+/// Returns the service that writes a volume, if `reader` could only get an empty one of that name.
+pub(super) fn unreachable_writer<'a>(
+    state: &'a State,
+    reader: &Service,
+    name: &'a str,
+) -> Option<&'a Service> {
+    let writer = namesake(state, reader, name).filter(|it| writes(state, it, name))?;
+    let mut having = copies(state, name).into_iter().filter_map(|id| state.node(id));
+    let has_data = having.any(|node| allows(reader, node))
+        || constrained_users(state, name)
+            .any(|it| writes(state, it, name) && !is_apart(state, reader, it));
+    (!has_data).then_some(writer)
 }
 
 /// Returns a service that has another volume of this name than `service`.
@@ -51,7 +93,9 @@ pub(super) fn namesake<'a>(
 
 /// Returns whether the volume on a node is only one of several of its name, which cannot be bound.
 pub(crate) fn is_one_of_several(state: &State, name: &str, node: NodeId) -> bool {
-    constrained_users(state, name).any(|service| other_owner(state, service, name, node).is_some())
+    let mut owners = constrained_users(state, name)
+        .filter(|it| !it.spec.mode.is_job() && writes(state, it, name));
+    owners.any(|service| other_owner(state, service, name, node).is_some())
 }
 
 /// Returns the services with constraints that must follow a task to the node of its new volumes.

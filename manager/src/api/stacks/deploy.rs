@@ -6,7 +6,10 @@ use std::{
 };
 
 use tonic::{Code, Status};
-use weft_manager_controller::{ids::IdSource, volumes::notices};
+use weft_manager_controller::{
+    ids::IdSource,
+    volumes::{notices, writers},
+};
 use weft_model::{
     Command, Network, Service, State,
     command::UpdateKind,
@@ -59,6 +62,7 @@ impl Draft {
         self.check_size()?;
         let before = self.state.clone();
         self.services(&request.services, ids)?;
+        self.refuse_second_writer(&before, &names)?;
         let mut terms = route_certificates::terms(&before);
         let mut firewalls = routes::firewalls(&before);
         // Only now, because services may share a volume.
@@ -78,6 +82,28 @@ impl Draft {
         self.remove(&request.prune, obsolete)?;
         if request.refuse_if_stuck && !request.plan {
             self.refuse_if_stuck(&before)?;
+        }
+        Ok(())
+    }
+
+    /// Refuses a renamed service whose former self would go on writing its volume.
+    fn refuse_second_writer(&self, before: &State, names: &BTreeSet<String>) -> Result<(), Status> {
+        for new in self.state.services().filter(|it| before.service(it.id).is_none()) {
+            for (old, volume) in writers::twins(&self.state, new) {
+                let name = &old.spec.name;
+                if stack::name(&old.spec.labels) == stack::name(&new.spec.labels)
+                    && !names.contains(&key("service", name))
+                {
+                    let message = format!(
+                        "would write volume {volume} beside {name}, which is not in the file"
+                    );
+                    let hint = format!(
+                        "to replace {name}, deploy with --prune; to run both, deploy both together"
+                    );
+                    let refusal = hinted(Code::FailedPrecondition, message, Some(&hint));
+                    return Err(about("service", &new.spec.name)(refusal));
+                }
+            }
         }
         Ok(())
     }

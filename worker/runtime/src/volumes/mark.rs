@@ -4,22 +4,75 @@ use std::collections::BTreeMap;
 
 use weft_model::{
     Assignments,
-    assignments::{Item, Key},
-    object::{VolumeMark, VolumeStage},
+    assignments::{Item, Key, NodeItem},
+    object::{CopyStatus, VolumeMark, VolumeStage},
     spec::{Mount, VolumeScope},
 };
 
-use super::{Error, RECORD, Record, Volumes};
+use super::{Error, RECORD, Record, Volume, Volumes, fill::is_empty};
+
+fn own(assignments: &Assignments) -> Option<&NodeItem> {
+    match assignments.items.get(&Key::Node) {
+        Some(Item::Node(node)) => Some(node),
+        _ => None,
+    }
+}
 
 /// Returns the volumes that the managers have bound to this node.
 pub fn bound(assignments: &Assignments) -> BTreeMap<String, VolumeMark> {
-    match assignments.items.get(&Key::Node) {
-        Some(Item::Node(node)) => node.volumes.clone(),
-        _ => BTreeMap::new(),
+    own(assignments).map(|node| node.volumes.clone()).unwrap_or_default()
+}
+
+/// Returns what the managers know about the other volumes of this node.
+pub fn copies(assignments: &Assignments) -> BTreeMap<String, CopyStatus> {
+    own(assignments).map(|node| node.copies.clone()).unwrap_or_default()
+}
+
+impl Volume {
+    pub fn is_bound(&self, assignments: &Assignments) -> bool {
+        own(assignments).is_some_and(|node| node.volumes.contains_key(&self.name))
+    }
+
+    /// Returns whether it has the data of a service, so that only a command that names it may
+    /// remove it. The lack of a binding proves nothing: the managers may have lost it.
+    pub fn is_kept(&self, assignments: &Assignments) -> bool {
+        match own(assignments).and_then(|node| node.copies.get(&self.name)) {
+            _ if self.is_bound(assignments) => true,
+            Some(CopyStatus::Needed) => true,
+            Some(CopyStatus::GivenUp(generation)) if *generation == self.generation => false,
+            _ if self.generation == 0 || self.given_up || self.is_old_copy() => false,
+            _ => !is_empty(&self.mountpoint).unwrap_or(false),
+        }
     }
 }
 
 impl Volumes {
+    /// Writes to the disk which volumes the user has bound or given up, because the disk outlasts
+    /// a restore of the cluster. Blocks.
+    pub fn record(&self, assignments: &Assignments) -> Result<(), Error> {
+        for (name, mark) in bound(assignments) {
+            // A volume that is missing or outdated is for its task to report.
+            if mark.stage == VolumeStage::Adopted
+                && let Err(error @ Error::Io { .. }) = self.claim(&name, &BTreeMap::new(), mark)
+            {
+                return Err(error);
+            }
+        }
+        for (name, status) in copies(assignments) {
+            let CopyStatus::GivenUp(generation @ 1..) = status else { continue };
+            let Some(volume) = self.lock(&name)? else { continue };
+            let path = volume.path.join(RECORD);
+            if let Some(mut record) =
+                Record::load(&path)?.filter(|it| it.generation == generation && !it.given_up)
+            {
+                record.given_up = true;
+                record.save(&path)?;
+                super::summary::announce_change();
+            }
+        }
+        Ok(())
+    }
+
     /// Checks that the bound volumes among the mounts of a task have its data, and marks new ones.
     ///
     /// # Errors
@@ -63,17 +116,16 @@ impl Volumes {
         let volume = self.lock(name)?.filter(|volume| volume.data().is_dir()).ok_or_else(lost)?;
         let path = volume.path.join(RECORD);
         let mut record = Record::load(&path)?.ok_or_else(lost)?;
+        let is_older = record.generation < mark.generation;
         match mark.stage {
-            VolumeStage::Marked if record.generation < mark.generation => {
-                Err(Error::Outdated { name: name.to_owned() })
+            _ if !is_older && !record.given_up => return Ok(()),
+            VolumeStage::Reserved => {}
+            VolumeStage::Adopted if is_older => {}
+            VolumeStage::Adopted | VolumeStage::Marked => {
+                return Err(Error::Outdated { name: name.to_owned() });
             }
-            VolumeStage::Reserved | VolumeStage::Adopted
-                if record.generation != mark.generation =>
-            {
-                record.generation = mark.generation;
-                record.save(&path)
-            }
-            VolumeStage::Reserved | VolumeStage::Adopted | VolumeStage::Marked => Ok(()),
         }
+        (record.generation, record.given_up) = (mark.generation, false);
+        record.save(&path).inspect(|()| super::summary::announce_change())
     }
 }

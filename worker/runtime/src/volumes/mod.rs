@@ -32,7 +32,7 @@ use weft_model::Rejected;
 use weft_model::spec::{Field, Invalid, Mount, check_volume_name};
 
 pub(crate) use copy::attributes as copy_attributes;
-pub use mark::bound;
+pub use mark::{bound, copies};
 pub use of_plugins::PluginMount;
 pub use record::Record;
 pub use scratch::Scratch;
@@ -113,6 +113,8 @@ pub struct Volume {
     pub created: SystemTime,
     /// Generation of its last binding; 0: it was never bound.
     pub generation: u64,
+    /// Whether the copy of that generation has stopped counting.
+    pub given_up: bool,
     /// Name of its plugin; empty: a local volume.
     pub driver: String,
     /// Whether its plugin has it on all nodes.
@@ -191,6 +193,8 @@ impl Volumes {
         fs::set_permissions(&data, fs::Permissions::from_mode(0o755))
             .map_err(failed("set the mode of", &data))?;
         record.save(&new.path().join(RECORD))?;
+        // The directory of all volumes may be new too.
+        self.directory.parent().map_or(Ok(()), sync).map_err(failed("create", &self.directory))?;
         let path = self.directory.join(name);
         match fs::rename(new.path(), &path) {
             // Another call was first.
@@ -318,8 +322,8 @@ impl Locked {
 fn discard(path: &Path) -> Result<(), Error> {
     let going = path.with_file_name(format!(".{}.new", random_name()));
     fs::rename(path, &going).map_err(failed("remove", path))?;
-    drop(Removed(going));
-    Ok(())
+    let _removed = Removed(going);
+    path.parent().map_or(Ok(()), sync).map_err(failed("remove", path))
 }
 
 /// A directory that is removed when this is dropped, unless it got another name.

@@ -16,20 +16,26 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use weft_model::id::MoveId;
+use weft_model::{id::MoveId, object::NodeVolumes};
 
 use super::{
-    DATA, Error, Locked, RECORD, Record, Volumes, announce, copy, failed, fill::is_empty,
+    DATA, Error, Locked, RECORD, Record, Volume, Volumes, announce, copy, failed, fill::is_empty,
     random_name, sync,
 };
 
 /// No volume can have this name, and unlike one with a dot it outlasts a restart.
 const INCOMING: &str = "@incoming";
 const OLD_COPY: &str = "old-copy";
-const MOVED: &str = ".moved-";
+const MOVED: &str = NodeVolumes::MOVED;
 const OLD_COPY_KEPT: Duration = Duration::from_secs(24 * 3_600);
 /// Length to which a name is cut to make room for a suffix.
 const STEM_MAX: usize = 230;
+
+impl Volume {
+    pub(super) fn is_old_copy(&self) -> bool {
+        self.mountpoint.with_file_name(OLD_COPY).exists()
+    }
+}
 
 impl Volumes {
     fn incoming(&self, id: MoveId) -> PathBuf {
@@ -149,8 +155,13 @@ impl Volumes {
     }
 
     /// Deletes the old copies that have had their day, or of which there is a later one. One that is
-    /// in use becomes an ordinary volume.
-    pub fn expire(&self, now: SystemTime, is_used: impl Fn(&str) -> bool) -> Result<(), Error> {
+    /// in use becomes an ordinary volume, and one that is needed outlasts its day.
+    pub fn expire(
+        &self,
+        now: SystemTime,
+        is_used: impl Fn(&str) -> bool,
+        is_needed: impl Fn(&str) -> bool,
+    ) -> Result<(), Error> {
         let mark = |name: &str| self.directory.join(name).join(OLD_COPY);
         let since = |name: String| Some((fs::metadata(mark(&name)).ok()?.modified().ok()?, name));
         let old: BTreeSet<_> = self.list()?.into_iter().filter_map(|it| since(it.name)).collect();
@@ -159,7 +170,7 @@ impl Volumes {
             let is_latest = stems.insert(name.rsplit_once(MOVED).map(|(stem, _)| stem));
             if is_used(name) {
                 fs::remove_file(mark(name)).map_err(failed("remove", &mark(name)))?;
-            } else if !is_latest || *since + OLD_COPY_KEPT <= now {
+            } else if !is_latest || (*since + OLD_COPY_KEPT <= now && !is_needed(name)) {
                 self.lock(name)?.map_or(Ok(()), Locked::remove)?;
             }
         }
@@ -188,9 +199,10 @@ mod tests {
         assert_eq!(fs::read(volumes.data("data").join("table")).unwrap(), b"orders");
 
         volumes.retire(id, "data", 7..9).unwrap();
-        volumes.expire(SystemTime::now() + OLD_COPY_KEPT / 2, |_| false).unwrap();
+        volumes.expire(SystemTime::now() + OLD_COPY_KEPT / 2, |_| false, |_| false).unwrap();
+        volumes.expire(SystemTime::now() + OLD_COPY_KEPT, |_| false, |_| true).unwrap();
         assert_eq!(names(), ["data.moved-010101010101"]);
-        volumes.expire(SystemTime::now() + OLD_COPY_KEPT, |_| false).unwrap();
+        volumes.expire(SystemTime::now() + OLD_COPY_KEPT, |_| false, |_| false).unwrap();
         assert!(names().is_empty());
     }
 }

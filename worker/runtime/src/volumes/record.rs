@@ -21,6 +21,8 @@ pub struct Record {
     options: BTreeMap<String, String>,
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(super) generation: u64,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) given_up: bool,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     driver: String,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -39,7 +41,15 @@ impl Record {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let created = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
         let (labels, options) = (labels.clone(), options.clone());
-        Self { created, labels, options, generation: 0, driver: String::new(), global: false }
+        Self {
+            created,
+            labels,
+            options,
+            generation: 0,
+            given_up: false,
+            driver: String::new(),
+            global: false,
+        }
     }
 
     /// Returns the record for a new volume of a plugin; `global` if that has it on all nodes.
@@ -76,6 +86,7 @@ impl Record {
             labels: self.labels,
             options: self.options,
             generation: self.generation,
+            given_up: self.given_up,
             driver: self.driver,
             global: self.global,
             created: created.unwrap_or(SystemTime::UNIX_EPOCH),

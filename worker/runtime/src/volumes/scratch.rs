@@ -59,7 +59,9 @@ impl Volumes {
         self.check_replaceable(name)?;
         let record = Record::load(&path.join(RECORD))?;
         let mut record = record.unwrap_or_else(|| Record::new(labels, &BTreeMap::new()));
-        record.generation = generation;
+        // The new files have the protection of those that they replace.
+        let earlier = if std::mem::take(&mut record.given_up) { 0 } else { record.generation };
+        record.generation = generation.max(earlier);
         record.save(&new.path().join(RECORD))?;
         crate::failpoint!("volume.restore.unpacked");
         let how = if path.exists() { RenameFlags::EXCHANGE } else { RenameFlags::empty() };

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, fs, time::Duration};
 
-use tokio::sync::broadcast::error::RecvError;
+use tokio::sync::{Notify, broadcast::error::RecvError};
 use weft_model::{object::NodeVolumes, spec::check_volume_name};
 
 use super::{Volumes, fill::is_empty};
@@ -10,28 +10,46 @@ use super::{Volumes, fill::is_empty};
 /// Minimum time between two readings of all volumes.
 const PAUSE: Duration = Duration::from_millis(500);
 
+/// Signals the changes of records, which are no events for users.
+static RECORD_CHANGED: Notify = Notify::const_new();
+
+pub(super) fn announce_change() {
+    RECORD_CHANGED.notify_one();
+}
+
 impl Volumes {
-    /// Returns the named volumes that have files or options. Those of plugins may have files.
+    /// Returns the named volumes that have files, options or a generation. Those of plugins may have
+    /// files.
     pub fn summary(&self) -> NodeVolumes {
         let mut summary = NodeVolumes::default();
         let entries = fs::read_dir(&self.directory).into_iter().flatten().flatten();
         let names: BTreeSet<_> =
             entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
-        for name in names.into_iter().filter(|name| check_volume_name(name).is_ok()) {
-            match self.get(&name) {
+        let names = names.into_iter().filter(|name| check_volume_name(name).is_ok());
+        let mut all: Vec<_> = names.map(|name| (self.get(&name), name)).collect();
+        // The data of services must not fall beyond the limit.
+        all.sort_by_key(|(volume, _)| volume.as_ref().is_ok_and(|it| it.generation == 0));
+        for (volume, name) in all {
+            match volume {
                 Ok(volume) if volume.is_anonymous() => {}
                 Ok(volume) if volume.global || !volume.options.is_empty() => {
                     if summary.mounted.len() < NodeVolumes::MAX {
+                        if !volume.global && !volume.is_tmpfs() {
+                            summary.defined.insert(name.clone());
+                        }
                         summary.mounted.insert(name, NodeVolumes::digest(&volume.options));
                     }
                 }
                 // The files count even if their record is damaged.
                 volume => {
-                    if summary.filled.len() < NodeVolumes::MAX
-                        && (volume.as_ref().is_ok_and(|volume| !volume.driver.is_empty())
-                            || is_empty(&self.data(&name)).is_ok_and(|empty| !empty))
-                    {
-                        summary.filled.insert(name, volume.map_or(0, |it| it.generation));
+                    let has_files = volume.as_ref().is_ok_and(|volume| !volume.driver.is_empty())
+                        || is_empty(&self.data(&name)).is_ok_and(|empty| !empty);
+                    let (generation, given_up) =
+                        volume.map_or((0, false), |it| (it.generation, it.given_up));
+                    let kind = if has_files { &mut summary.filled } else { &mut summary.empty };
+                    if (has_files || generation > 0) && kind.len() < NodeVolumes::MAX {
+                        summary.given_up.extend(given_up.then(|| name.clone()));
+                        kind.insert(name, generation);
                     }
                 }
             }
@@ -44,10 +62,13 @@ impl Volumes {
     pub async fn summary_changed(&self, known: &NodeVolumes) {
         let (_, mut events) = crate::events::subscribe();
         loop {
-            match events.recv().await {
-                Ok(event) if event.r#type != "volume" && event.action != "die" => continue,
-                Ok(_) | Err(RecvError::Lagged(_)) => events = events.resubscribe(),
-                Err(RecvError::Closed) => std::future::pending().await,
+            tokio::select! {
+                () = RECORD_CHANGED.notified() => {}
+                event = events.recv() => match event {
+                    Ok(event) if event.r#type != "volume" && event.action != "die" => continue,
+                    Ok(_) | Err(RecvError::Lagged(_)) => events = events.resubscribe(),
+                    Err(RecvError::Closed) => std::future::pending().await,
+                }
             }
             let volumes = self.clone();
             let now = tokio::task::spawn_blocking(move || volumes.summary()).await;

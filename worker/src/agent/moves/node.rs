@@ -1,6 +1,6 @@
 //! What a node has at hand for a move: the assignments, the managers, its disk and its containers.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 
 use tonic::{Code, Status};
 use weft_model::{assignments::MoveItem, id::MoveId, object::MoveStage, spec::Mount};
@@ -124,6 +124,14 @@ pub(super) async fn on_disk<T: Send + 'static, E: Into<Failure> + Send + 'static
 pub(crate) fn free_space(volumes: &Volumes) -> io::Result<u64> {
     let disk = nix::sys::statvfs::statvfs(&volumes.disk())?;
     Ok(disk.blocks_available().saturating_mul(disk.fragment_size()).saturating_sub(RESERVE))
+}
+
+/// Checks that this node has the paths that the arriving services need. Blocks.
+pub(crate) fn check_paths(paths: &BTreeMap<String, String>) -> Result<(), String> {
+    paths.iter().try_for_each(|(path, service)| {
+        let failed = |error| format!("service {service} needs {path} on the target: {error}");
+        std::fs::metadata(path).map(drop).map_err(failed)
+    })
 }
 
 /// Returns the name of a running container that mounts a volume; one of a task only with `tasks`.

@@ -13,7 +13,7 @@ use weft_worker_transfer::{self as transfer, Pass, Progress};
 
 use super::{
     copy::{Peer, VolumeCopy},
-    node::{Failure, Part, free_space, on_disk, running_user},
+    node::{Failure, Part, check_paths, free_space, on_disk, running_user},
 };
 use crate::images::{self, Prepared};
 
@@ -36,7 +36,7 @@ pub(super) async fn copy(part: &Part) -> Result<v1::MoveProgress, Failure> {
         return Err(Failure::Other("the daemon of the target has restarted".to_owned()));
     }
     check_names(part).await?;
-    let mut _images = pull_images(part).await?;
+    let mut _images = prepare_starts(part).await?;
     let mut failures = 0;
     let (peer, mut arrivals, mut total) = loop {
         let began = Instant::now();
@@ -50,7 +50,7 @@ pub(super) async fn copy(part: &Part) -> Result<v1::MoveProgress, Failure> {
         }
     };
     // A service may have been updated in the meantime.
-    _images = pull_images(part).await?;
+    _images = prepare_starts(part).await?;
     hold("move.copied").await;
     part.reach(MoveStage::Copied, Some(total)).await;
     while timeout(CATCH_UP, part.wait_for(MoveStage::Stopping)).await.is_err() {
@@ -151,8 +151,11 @@ async fn check_space(part: &Part, size: u64, staged: Vec<PathBuf>) -> Result<(),
     .await
 }
 
-/// Returns the images of the tasks, which are not removed while the result exists.
-async fn pull_images(part: &Part) -> Result<Vec<Prepared>, Failure> {
+/// Checks that the tasks can start here. Returns their images, which are not removed while the
+/// result exists.
+async fn prepare_starts(part: &Part) -> Result<Vec<Prepared>, Failure> {
+    let item = part.current();
+    on_disk(&part.context, move |_| check_paths(&item.paths).map_err(Failure::Other)).await?;
     let mut all = Vec::new();
     for task in &part.current().images {
         let failed = |why| {

@@ -111,6 +111,8 @@ pub struct Daemon {
     pub faults: Vec<crate::network::faults::LocalFault>,
     /// Daemon settings that are not in effect.
     pub pending: Vec<Pending>,
+    /// Volumes with several copies, and how to choose one; only on a manager.
+    pub forks: Vec<(String, String)>,
     /// Files of containers that are missing from the node's log.
     pub lost: Vec<PathBuf>,
     pub firewall: Firewall,

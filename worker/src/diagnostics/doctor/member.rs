@@ -27,6 +27,7 @@ const FAILED_MAX: usize = 10;
 
 pub(super) fn examine(daemon: &Daemon) -> Vec<Finding> {
     let mut findings = data_plane(daemon);
+    findings.extend(daemon.forks.iter().map(fork));
     findings.extend(tasks(daemon));
     if daemon.locked {
         findings.push(Finding::problem(
@@ -104,6 +105,10 @@ fn data_plane(daemon: &Daemon) -> Vec<Finding> {
         return vec![Finding::ok("data-plane", "the kernel is up to date")];
     }
     findings
+}
+
+fn fork((text, hint): &(String, String)) -> Finding {
+    Finding::problem("volumes", text.clone(), "each copy may have data that the other lacks", hint)
 }
 
 fn tasks(daemon: &Daemon) -> Vec<Finding> {

@@ -1,0 +1,118 @@
+//! Reasons to doubt which copy of a volume counts. They arise when the managers have lost some of
+//! their history, and only the user resolves them.
+
+use std::collections::BTreeMap;
+
+use weft_model::{
+    Node, NodeId, State,
+    object::{VolumeBinding, VolumeStage},
+};
+
+use super::{node_name, unbound_data};
+use crate::moves::Obstacle;
+
+/// A copy that tasks have written, and that neither counts nor was given up.
+pub struct Fork {
+    pub volume: String,
+    pub node: NodeId,
+    pub text: String,
+    pub hint: String,
+}
+
+pub fn all(state: &State) -> Vec<Fork> {
+    let mut marked = BTreeMap::<String, Vec<(u64, NodeId)>>::new();
+    for node in state.nodes().filter(|node| !node.left) {
+        for name in unbound_data(state, node) {
+            let generation = node.description.volumes.generation(&name).filter(|it| *it > 0);
+            marked.entry(name).or_default().extend(generation.map(|it| (it, node.id)));
+        }
+    }
+    let mut forks = Vec::new();
+    for (volume, mut copies) in marked {
+        copies.sort();
+        let (first, verb) = match state.binding(&volume) {
+            Some(binding) => (Some((binding.mark.generation, binding.node)), "is bound to"),
+            None => (copies.pop(), "is on"),
+        };
+        let Some(first) = first else { continue };
+        for copy in copies {
+            let [one, other] = [first.1, copy.1].map(|node| node_name(state, node));
+            let which =
+                if copy.0 > first.0 { "a newer copy" } else { "a copy that was not given up" };
+            let present =
+                state.node(first.1).and_then(|it| it.description.volumes.generation(&volume));
+            let hint = match copy.0 > first.0 || present.is_none() {
+                true => choose(&volume, &other, &one),
+                false => choose(&volume, &one, &other),
+            };
+            let text = format!("volume {volume} {verb} {one}, but {other} has {which}");
+            forks.push(Fork { volume: volume.clone(), node: copy.1, text, hint });
+        }
+    }
+    forks
+}
+
+fn choose(volume: &str, later: &str, earlier: &str) -> String {
+    format!(
+        "choose the copy that counts, which deletes none: weft volume bind {volume} {later}; or: \
+         weft volume bind {volume} {earlier}"
+    )
+}
+
+/// Returns the node with the latest copy, if that is later than the binding.
+pub(crate) fn newer<'a>(state: &'a State, binding: &VolumeBinding) -> Option<&'a Node> {
+    let (name, mark) = (&binding.name, binding.mark);
+    let generation = |node: &Node| node.description.volumes.filled.get(name).copied();
+    let own = state.node(binding.node).and_then(|node| generation(node)).max(Some(mark.generation));
+    let later = state.nodes().map(|node| &**node).filter(|node| generation(node) > own);
+    later.filter(|node| !state.is_forgotten(name, node.id)).max_by_key(|node| generation(node))
+}
+
+/// Returns the nodes that have not reported since a recovery, and may have the copy that counts.
+pub fn unknown<'a>(state: &'a State, name: &'a str) -> impl Iterator<Item = &'a Node> {
+    let generation = state.binding(name).map_or(0, |binding| binding.mark.generation);
+    state.nodes().map(|node| &**node).filter(move |node| {
+        node.description.volumes.unknown_after >= Some(generation)
+            && !node.left
+            && !state.is_forgotten(name, node.id)
+    })
+}
+
+pub(super) fn awaits(state: &State, name: &str, node: &Node) -> Obstacle {
+    let host = &node.description.hostname;
+    let known = state.binding(name).map(|it| it.node).filter(|it| *it != node.id);
+    let or =
+        match known.or_else(|| super::copies(state, name).into_iter().find(|it| *it != node.id)) {
+            Some(known) => format!("weft volume bind {name} {}", node_name(state, known)),
+            None => format!("weft volume forget {name}"),
+        };
+    Obstacle {
+        reason: format!(
+            "{host} has not reported since the cluster was recovered, and may have the latest copy of volume {name}"
+        ),
+        hint: format!(
+            "start {host}; if it is lost: weft node rm --force {host}; to go on without it: {or}"
+        ),
+    }
+}
+
+/// Returns why no task may start on the copy that a binding names.
+pub(crate) fn doubt(state: &State, binding: &VolumeBinding) -> Option<Obstacle> {
+    let (name, bound, mark) = (&binding.name, &binding.hostname, binding.mark);
+    if let Some(node) = newer(state, binding) {
+        let newer = &node.description.hostname;
+        let reason = format!("volume {name} is bound to {bound}, but {newer} has a newer copy");
+        return Some(Obstacle { reason, hint: choose(name, newer, bound) });
+    }
+    if let Some(node) = unknown(state, name).next() {
+        return Some(awaits(state, name, node));
+    }
+    let own = &state.node(binding.node)?.description.volumes;
+    let is_given_up = mark.stage != VolumeStage::Reserved
+        && own.given_up.contains(name)
+        && own.generation(name) >= Some(mark.generation);
+    is_given_up.then(|| Obstacle {
+        reason: format!("volume {name} is bound to {bound}, whose copy was given up later"),
+        hint: format!("let the node with the later copy join; to use this one: weft volume bind {name} {bound}"),
+    })
+}

@@ -1,0 +1,104 @@
+//! Volumes that pass from one service to another. A node keeps its own containers from starting
+//! beside an ending writer, but sees neither the writers of a share on other nodes, nor a task that
+//! an update is about to take the volume from.
+
+use std::{cell::OnceCell, collections::BTreeMap, sync::Arc};
+
+use weft_model::{
+    Service, State, Task,
+    spec::{Access, ContainerSpec, Mount, VolumeScope},
+};
+
+use crate::{slots::is_away, templates};
+
+/// Returns the names and targets of the volumes that a container writes, other than caches.
+fn written(container: &ContainerSpec) -> impl Iterator<Item = (&String, &String)> {
+    container.mounts.iter().filter_map(|mount| match mount {
+        Mount::Volume {
+            name,
+            target,
+            access: Access::ReadWrite,
+            scope: VolumeScope::Cluster,
+            ..
+        } if !name.is_empty() => Some((name, target)),
+        _ => None,
+    })
+}
+
+fn written_by(state: &State, task: &Task) -> Vec<String> {
+    let has_templates = written(&task.container).any(|(name, _)| name.contains(templates::ACTION));
+    let expanded = has_templates.then(|| templates::expanded(task, state).ok().flatten()).flatten();
+    written(expanded.as_ref().unwrap_or(&task.container)).map(|(name, _)| name.clone()).collect()
+}
+
+/// Returns the volumes that a task may still write, although its service is done with them.
+pub(crate) fn left_by(state: &State, task: &Task) -> Vec<String> {
+    if task.node.is_none() || task.status.state.is_final() || is_away(state, task) {
+        return Vec::new();
+    }
+    let service = state.service(task.service).filter(|it| it.spec.mode.replicas() != Some(0));
+    let is_kept =
+        |name| service.is_some_and(|it| written(&it.spec.container).any(|it| it.0 == name));
+    let all = written(&task.container).zip(written_by(state, task));
+    all.filter(|((template, _), _)| !is_kept(*template)).map(|(_, name)| name).collect()
+}
+
+/// The tasks of [`left_by`] for each volume, collected on first use.
+#[derive(Default)]
+pub(crate) struct Leaving(OnceCell<BTreeMap<String, Vec<Arc<Task>>>>);
+
+impl Leaving {
+    /// Returns a task of another service that must end before `task` starts, and their volume.
+    pub(crate) fn awaited(&self, state: &State, task: &Task) -> Option<(Arc<Task>, String)> {
+        written_by(state, task).into_iter().find_map(|name| {
+            // Services that have written a volume side by side do so on purpose.
+            let is_companion = |other: &Task| {
+                state.tasks_of(task.service).any(|own| {
+                    own.ran_since.and(other.ran_since).is_some_and(|start| {
+                        !own.status.state.is_final() || own.status.since > start
+                    }) && written_by(state, own).contains(&name)
+                })
+            };
+            let mut others = self.0.get_or_init(|| Self::collect(state)).get(&name)?.iter();
+            let other = others.find(|it| it.service != task.service && !is_companion(it))?;
+            Some((Arc::clone(other), name))
+        })
+    }
+
+    fn collect(state: &State) -> BTreeMap<String, Vec<Arc<Task>>> {
+        let mut all = BTreeMap::<_, Vec<_>>::new();
+        for task in state.tasks().filter(|task| !task.container.mounts.is_empty()) {
+            for name in left_by(state, task) {
+                all.entry(name).or_default().push(Arc::clone(task));
+            }
+        }
+        all
+    }
+}
+
+/// Returns the other services that run the same program on a volume of `service`, as the old and
+/// the new name of a renamed service do, each with that volume.
+pub fn twins<'a>(
+    state: &'a State,
+    service: &'a Service,
+) -> impl Iterator<Item = (&'a Service, &'a String)> {
+    let program = |service: &'a Service| {
+        let container = &service.spec.container;
+        let image = container.image.rsplit('/').next().and_then(|it| it.split([':', '@']).next());
+        (image, &container.entrypoint, &container.args)
+    };
+    let is_single = |it: &Service| it.spec.mode.replicas() == Some(1) && !it.spec.mode.is_job();
+    let own = written(&service.spec.container);
+    own.filter(move |(name, _)| is_single(service) && !name.contains(".Service")).flat_map(
+        move |mount| {
+            let others = state.services().filter(move |other| {
+                other.id != service.id
+                    && is_single(other)
+                    && written(&other.spec.container).any(|it| it == mount)
+                    && program(other) == program(service)
+                    && !super::sharing::is_apart(state, service, other)
+            });
+            others.map(move |other| (&**other, mount.0))
+        },
+    )
+}
