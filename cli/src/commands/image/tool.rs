@@ -43,6 +43,8 @@ impl Tool {
 
     pub async fn save(self, id: &str) -> io::Result<File> {
         let (archive, mut command) = (scratch()?, self.command());
+        // Docker's containerd store needs the algorithm, and the others print IDs without it.
+        let id = if self == Self::Docker { id } else { id.trim_start_matches("sha256:") };
         match self {
             Self::Docker => command.args(["save", id]),
             Self::Podman => command.args(["save", "--quiet", id]),
@@ -79,7 +81,7 @@ impl Tool {
         }
         command.args(&build.flags).envs(&build.environment).arg(&build.context);
         self.run(command.stderr(Stdio::inherit())).await?;
-        Ok(fs::read_to_string(id)?.trim().trim_start_matches("sha256:").to_owned())
+        Ok(fs::read_to_string(id)?.trim().to_owned())
     }
 
     fn command(self) -> Command {

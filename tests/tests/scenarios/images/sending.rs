@@ -121,7 +121,12 @@ fn docker_builds() {
     let lab = cluster("build-docker", 1, 1);
     let laptop = Laptop::new(&lab);
     let _docker = Docker::start(laptop.host);
-    laptop.sh("ln -s /usr/bin/docker bin; rm bin/buildah").ok();
+    // Debian's Docker lacks the containerd image store, which saves no image by its bare digits.
+    let strict = r#"#!/bin/sh
+        if echo "$*" | grep -Eqx 'save [0-9a-f]{64}'; then echo invalid name >&2; exit 1; fi
+        exec /usr/bin/docker "$@""#;
+    laptop.write("bin/docker", strict);
+    laptop.sh("chmod +x bin/docker; rm bin/buildah").ok();
     builds_and_deploys(&lab, &laptop);
 }
 
