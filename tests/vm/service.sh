@@ -39,7 +39,25 @@ start
 [ "$(limits)" = "67108864 50" ]
 echo "lost limits are restored"
 
-weft rm -f web
+# The first steps of Docker in Docker, with a threaded and a frozen child.
+# shellcheck disable=SC2016
+weft run -d --name nest --privileged --stop-timeout 1 --health-cmd 'test -e /dev/nested' --health-interval 3s "$image" sh -ec '
+  cd /sys/fs/cgroup; mkdir -p init/thread cold; echo 1 >init/cgroup.procs
+  until echo +memory >cgroup.subtree_control; do sleep 1; done
+  sleep 1000000 & echo $! >cold/cgroup.procs; echo 1 >cold/cgroup.freeze
+  echo threaded >init/thread/cgroup.type; echo 1 >init/thread/cgroup.threads
+  touch /dev/nested; exec sleep 1000000'
+is_healthy() { weft ps | grep -q '(healthy)'; }
+wait_for 60 is_healthy
+[ "$(weft exec nest cat /proc/self/cgroup)" = 0::/init/thread ]
+[ "$(weft top nest | grep -c 'sleep 1000000')" = 2 ]
+weft pause nest
+weft unpause nest
+weft restart nest
+wait_for 60 is_healthy
+echo "a container with its own cgroups is entered and restarted"
+
+weft rm -f web nest
 kill "$daemon_pid"
 wait "$daemon_pid"
 [ "$(find /sys/fs/cgroup -name 'weft*' -not -name weft.service)" = "" ]

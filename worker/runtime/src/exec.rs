@@ -118,6 +118,7 @@ pub(super) struct ExecRequest {
     pub home: bool,
     pub ulimits: Vec<Ulimit>,
     pub cgroups: Vec<PathBuf>,
+    pub first_pid: i32,
 }
 
 /// Starts a command in the container whose first process is `pid`.
@@ -129,7 +130,7 @@ pub(super) async fn start(
     program_args: &[OsString],
 ) -> Result<ExecSession, Error> {
     let id = &kept.config.id;
-    let request = request(kept, config)?;
+    let request = request(kept, pid, config)?;
     let pidfd = pidfd_open(pid).map_err(|_| Error::NotRunning { id: id.clone() })?;
     let (ours, theirs) = UnixStream::pair().map_err(Error::os("socket pair"))?;
     let theirs = theirs.into_std().map_err(Error::os("socket pair"))?;
@@ -176,7 +177,11 @@ pub(super) async fn start(
     Ok(ExecSession { io, signals, task })
 }
 
-fn request(kept: &StoredContainer, config: ExecConfig) -> Result<ExecRequest, Error> {
+fn request(
+    kept: &StoredContainer,
+    first_pid: i32,
+    config: ExecConfig,
+) -> Result<ExecRequest, Error> {
     let own = &kept.config;
     if config.args.first().is_none_or(String::is_empty) {
         return Err(Error::NoCommand { id: own.id.clone() });
@@ -203,6 +208,7 @@ fn request(kept: &StoredContainer, config: ExecConfig) -> Result<ExecRequest, Er
         groups: own.groups(),
         ulimits: own.spec.ulimits.clone(),
         cgroups: kept.applied.dirs.clone(),
+        first_pid,
     })
 }
 

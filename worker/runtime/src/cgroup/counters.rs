@@ -4,17 +4,14 @@ use std::{collections::BTreeSet, fs};
 
 use weft_proto::v1::ContainerStats;
 
-use super::{Applied, Controller, limits::Version, parents};
+use super::{Applied, Controller, limits::Version, parents, tree};
 
 impl Applied {
     /// Returns all processes, also those in cgroups that the container has created.
     pub(crate) fn processes(&self) -> BTreeSet<i32> {
-        let (mut pending, mut found) =
-            (Vec::from_iter(self.dirs.first().cloned()), BTreeSet::new());
-        while let Some(dir) = pending.pop() {
-            found.extend(parents::processes(&dir));
-            let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-            pending.extend(entries.map(|entry| entry.path()).filter(|path| path.is_dir()));
+        let mut found = BTreeSet::new();
+        if let Some(top) = self.dirs.first() {
+            tree::for_each(top, |dir| found.extend(parents::processes(dir)));
         }
         found
     }

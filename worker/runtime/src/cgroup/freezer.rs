@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{Applied, Controller, limits::Version};
+use super::{Applied, Controller, has_line, limits::Version, tree};
 
 const DEADLINE: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(2);
@@ -18,7 +18,17 @@ impl Applied {
             Some((dir, Version::Two)) => (dir.join("cgroup.events"), "frozen 1"),
             None => return false,
         };
-        fs::read_to_string(file).is_ok_and(|text| text.lines().any(|line| line == frozen))
+        has_line(&file, frozen)
+    }
+
+    /// Thaws the cgroups that the container has frozen itself. In version 1 their processes do not
+    /// die, and the first process cannot end before them.
+    pub(crate) fn thaw_children(&self) {
+        let Some((top, version)) = self.dir(Controller::Freezer) else { return };
+        for child in tree::children(top) {
+            // Fails for a cgroup that was removed meanwhile.
+            tree::for_each(&child, |dir| drop(request(dir, version, false)));
+        }
     }
 
     /// Freezes or thaws all processes, and waits for it.

@@ -21,6 +21,7 @@ mod limits;
 mod mounted;
 mod parents;
 mod room;
+mod tree;
 
 pub(crate) use cpuset::check_cpus;
 pub(crate) use devices::DeviceRule;
@@ -135,6 +136,28 @@ pub(crate) fn join(dirs: &[PathBuf]) -> Result<(), Error> {
     Ok(())
 }
 
+/// Like [`join`], for a running container. In version 2, a cgroup whose children have controllers
+/// takes no process, so the caller then joins the child that has the process `first`.
+pub(crate) fn join_running(dirs: &[PathBuf], first: i32) -> Result<(), Error> {
+    for top in dirs {
+        let Err(error) = join(std::slice::from_ref(top)) else { continue };
+        let mut joined = false;
+        tree::for_each(top, |dir| {
+            joined |= has_line(&dir.join("cgroup.threads"), &first.to_string())
+                && !has_line(&dir.join("cgroup.events"), "frozen 1")
+                && join(&[dir.to_owned()]).is_ok();
+        });
+        if !joined {
+            return Err(error);
+        }
+    }
+    Ok(())
+}
+
+fn has_line(file: &Path, wanted: &str) -> bool {
+    std::fs::read_to_string(file).is_ok_and(|text| text.lines().any(|line| line == wanted))
+}
+
 /// Kills the processes in the cgroups and removes them. Missing cgroups are not an error.
 pub(crate) fn remove(dirs: &[PathBuf]) -> Result<(), Error> {
     let deadline = Instant::now() + REMOVE_DEADLINE;
@@ -148,7 +171,10 @@ pub(crate) fn remove(dirs: &[PathBuf]) -> Result<(), Error> {
                 }
                 Err(_) => {}
             }
-            kill_all(dir);
+            // In all hierarchies, because the freezer may hold the processes of this one.
+            kill(dirs);
+            // A child that is still busy shows in the next round.
+            tree::for_each(dir, |child| drop(std::fs::remove_dir(child)));
             std::thread::sleep(REMOVE_POLL);
         }
     }
@@ -157,7 +183,7 @@ pub(crate) fn remove(dirs: &[PathBuf]) -> Result<(), Error> {
 
 /// Kills the processes in the cgroups without waiting.
 pub(crate) fn kill(dirs: &[PathBuf]) {
-    dirs.iter().for_each(|dir| kill_all(dir));
+    dirs.iter().for_each(|dir| tree::for_each(dir, kill_all));
 }
 
 fn kill_all(dir: &Path) {

@@ -19,7 +19,7 @@ use weft_model::spec::ContainerSpec;
 use super::super::ContainerId;
 use super::limits::{Version, set, set_devices, wanted};
 use super::mounted::{DAEMON_LEAF, Dirs, Mounted};
-use super::{Applied, Controller, Devices, REMOVE_DEADLINE, REMOVE_POLL, cpuset};
+use super::{Applied, Controller, Devices, REMOVE_DEADLINE, REMOVE_POLL, cpuset, tree};
 
 /// Cgroup at the top. A daemon with another run directory appends a hash of it.
 const NAME: &str = "weft";
@@ -203,7 +203,7 @@ impl Parents {
         devices: &Devices,
         old: &Applied,
     ) -> io::Result<Applied> {
-        if old.dirs.iter().any(|dir| has_children(dir)) {
+        if old.dirs.iter().any(|dir| !tree::children(dir).is_empty()) {
             return Err(io::ErrorKind::DirectoryNotEmpty.into());
         }
         let new = self.create(id, spec, devices);
@@ -344,11 +344,6 @@ pub(super) fn processes(dir: &Path) -> Vec<i32> {
     let text = fs::read_to_string(dir.join("cgroup.procs")).unwrap_or_default();
     // 0 stands for a process outside of this pid namespace.
     text.lines().filter_map(|line| line.parse().ok()).filter(|pid| *pid > 0).collect()
-}
-
-fn has_children(dir: &Path) -> bool {
-    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-    entries.into_iter().any(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()))
 }
 
 /// Moves all processes out of some cgroups, including those started meanwhile.

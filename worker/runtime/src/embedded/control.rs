@@ -35,6 +35,9 @@ impl Embedded {
         let Ok(StoredContainer { config, applied, .. }) = self.kept(id) else { return Ok(()) };
         let ends =
             signal == libc::SIGKILL || signal == config.spec.stop_signal.unwrap_or(libc::SIGTERM);
+        if ends {
+            applied.thaw_children();
+        }
         if ends && applied.is_frozen() {
             thaw(&applied, &self.layout(id))?;
         }

@@ -49,7 +49,8 @@ fn run(socket: &OwnedFd) -> Result<(), Refused> {
     nix::sys::prctl::set_dumpable(false).map_err(fail("set_dumpable"))?;
     let mut inbox = Inbox::default();
     let (request, mut fds) = receive(socket, &mut inbox)?;
-    cgroup::join(&request.cgroups).map_err(|e| failed(crate::chain(&e)))?;
+    cgroup::join_running(&request.cgroups, request.first_pid)
+        .map_err(|e| failed(crate::chain(&e)))?;
     // The command must not have the daemon's score. Only the kernel's lower limit can refuse it.
     let _ = std::fs::write("/proc/self/oom_score_adj", request.oom_score_adj.to_string());
     if fds.is_empty() {

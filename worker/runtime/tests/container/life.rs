@@ -194,3 +194,31 @@ fn renewed_container_keeps_its_files() {
         lab.assert_nothing_left();
     });
 }
+
+/// A frozen child: opencontainers/runc#2105.
+#[test]
+fn container_with_its_own_cgroups_is_entered_stopped_and_removed() {
+    const NEST: &str = r#"sleep 1000 >/dev/null 2>&1 &
+        for procs in $(ls /sys/fs/cgroup/cgroup.procs || ls /sys/fs/cgroup/[fp]*/cgroup.procs); do
+            cd ${procs%/*}; mkdir -p init a/cold
+            echo 1 >init/cgroup.procs; echo $! >a/cold/cgroup.procs
+            echo FROZEN >a/cold/freezer.state || echo 1 >a/cold/cgroup.freeze
+            long=$(printf '%0200d/' $(seq 12)); mkdir -p $long; cd $long; mkdir -p $long && echo made
+        done"#;
+    Lab::test("nested", async |lab| {
+        let mut config = lab.config("a", &["sleep", "1000"]);
+        config.spec.privileged = true;
+        let (id, _) = lab.started(config).await;
+        assert!(lab.exec_shell(&id, "", NEST).await.expect("exec").contains("made"));
+        for paused in [true, false] {
+            lab.embedded.set_paused(&id, paused).await.expect("pause");
+        }
+        assert_eq!(lab.embedded.stop(&id, Duration::ZERO).await.expect("stop").code, 137);
+        lab.embedded.release(&id).await.expect("release");
+        lab.embedded.renew(&id).await.expect("renew");
+        lab.embedded.start_with(&id, &[]).await.expect("start");
+        assert!(lab.exec_shell(&id, "", NEST).await.expect("exec").contains("made"));
+        lab.embedded.remove(&id).await.expect("remove");
+        lab.assert_nothing_left();
+    });
+}
