@@ -95,7 +95,9 @@ pub(super) fn status(error: CallError) -> Status {
         error @ CallError::NotReady { .. } => Status::deadline_exceeded(error.to_string()),
         CallError::Managers(status) => relayed(&status, status.message()),
         CallError::GlobalDriver(name) => weft_proto::convert::network::global_driver(&name),
-        error @ CallError::Facts(_) => Status::internal(error.to_string()),
+        error @ (CallError::Facts(_) | CallError::NotRemoved(_)) => {
+            Status::internal(error.to_string())
+        }
     }
 }
 

@@ -273,7 +273,16 @@ impl ContainerDriver {
 
     /// Removes the container from the runtime, retrying until that succeeds.
     pub async fn remove(&self) {
+        self.remove_reporting(|_| ()).await;
+    }
+
+    /// Like [`Self::remove`], and passes on the error of each attempt after the first.
+    pub async fn remove_reporting(&self, report: impl Fn(String)) {
+        let mut is_repeated = false;
         while let Err(error) = self.context.runtime.remove(&self.id).await {
+            if std::mem::replace(&mut is_repeated, true) {
+                report(chain(&error));
+            }
             tracing::warn!(container = %self.id, %error, "failed to remove the container, retrying");
             tokio::time::sleep(RETRY).await;
         }

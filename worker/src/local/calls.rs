@@ -155,18 +155,24 @@ impl LocalEngine {
         Ok(self.context.runtime.kill(&runtime_id(id), signal).await?)
     }
 
-    /// Removes a container and returns when nothing of it is left.
+    /// Removes a container and returns when nothing of it is left, or when that keeps failing.
     pub async fn remove(
         &self,
         request: Option<Named>,
         id: ContainerId,
         force: Force,
     ) -> Result<(), CallError> {
+        let mut live = self.table.handle(id).live.subscribe();
+        let earlier = live.borrow().not_removed.0;
         self.store.propose(request, move |_| Ok(vec![removal(id, force)])).await?;
         let mut state = self.store.watch();
-        // `self` keeps the store alive.
-        let _ = state.wait_for(|state| state.container(id).is_none()).await;
-        Ok(())
+        tokio::select! {
+            // `self` keeps the store alive.
+            _ = state.wait_for(|state| state.container(id).is_none()) => Ok(()),
+            Ok(live) = live.wait_for(|live| live.not_removed.0 > earlier) => {
+                Err(CallError::NotRemoved(live.not_removed.1.clone()))
+            }
+        }
     }
 
     /// Removes all stopped containers and returns their IDs.

@@ -23,6 +23,8 @@ pub enum CallError {
     /// The kernel did not apply the network in time.
     #[error("the network is not ready: {reason}")]
     NotReady { reason: String },
+    #[error("{0}; the daemon keeps trying to remove the container")]
+    NotRemoved(String),
     /// The managers rejected the request or are unreachable.
     #[error("{}", .0.message())]
     Managers(Status),

@@ -65,6 +65,8 @@ pub struct Live {
     pub failed: Option<Failure>,
     /// Health while it runs; `None` without a health check.
     pub health: Option<Health>,
+    /// Number of reported failures of its removal, and the last error.
+    pub not_removed: (u64, String),
     /// The container was removed and has no driver.
     pub gone: bool,
 }

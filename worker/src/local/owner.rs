@@ -13,7 +13,7 @@ use weft_model::{
     Backoff, Command, Container, ContainerId,
     object::{HealthState, LastRun, Wanted},
 };
-use weft_worker_runtime::{Exit, Found, Phase, failpoint, volumes};
+use weft_worker_runtime::{EXIT_NOT_STARTED, Exit, Found, Phase, failpoint, volumes};
 
 use super::live::{Activity, ContainerHandle, Failure, RunOutcome};
 use super::run::{Known, Run};
@@ -335,7 +335,17 @@ impl LocalOwner {
     }
 
     async fn clear(&mut self) {
-        self.driver.remove().await;
+        let report = |error: String| {
+            self.handle.update(|live| {
+                live.not_removed = (live.not_removed.0 + 1, error.clone());
+                // `run --rm` waits for the end of the run, which would follow the removal.
+                if live.ended.as_ref().is_none_or(|end| end.run < live.run) {
+                    live.ended =
+                        Some(RunOutcome { run: live.run, exit_code: EXIT_NOT_STARTED, error });
+                }
+            });
+        };
+        self.driver.remove_reporting(report).await;
         self.made = false;
         self.local.forget_files(self.id);
     }
