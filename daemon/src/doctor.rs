@@ -1,6 +1,7 @@
 //! Collects the daemon's facts for `weft doctor`: the host, the worker, and the cluster as seen by
 //! a member or manager.
 
+mod routes;
 mod services;
 
 use std::{
@@ -64,6 +65,7 @@ pub fn facts(node: Weak<Node>) -> BoxFuture<'static, Result<Facts, Status>> {
                 uncallable_port(&node, &joined)
             );
             daemon.firewall.uncallable = port;
+            daemon.routes = node.manager().map(|it| routes::ailing(&it.view())).unwrap_or_default();
             (daemon.member, daemon.services) = (Some(member?), services);
         }
         let host = host.await.map_err(|error| Status::internal(error.to_string()))?;

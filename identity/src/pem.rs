@@ -9,6 +9,8 @@ use thiserror::Error;
 
 use super::pasted;
 
+const BEGIN: &str = "-----BEGIN ";
+const END: &str = "-----END ";
 /// Base 64 characters per line (RFC 7468 section 2).
 const LINE: usize = 64;
 
@@ -19,6 +21,10 @@ pub enum PemError {
     OneLine,
     #[error("is cut off: its END line is missing")]
     Truncated,
+    #[error("is cut off: a BEGIN line is missing")]
+    Headless,
+    #[error("has an encrypted private key; decrypt it: openssl pkey -in FILE")]
+    Encrypted,
     #[error("is damaged between its BEGIN and END lines")]
     Damaged,
     #[error("contains no private key in PEM, or only an encrypted one")]
@@ -28,9 +34,7 @@ pub enum PemError {
 impl PemError {
     fn of(text: &str, error: &ParserError) -> Self {
         match error {
-            _ if text.lines().any(|line| line.contains("-BEGIN") && line.contains("-END")) => {
-                Self::OneLine
-            }
+            _ if text.contains("Proc-Type: 4,ENCRYPTED") => Self::Encrypted,
             ParserError::MissingSectionEnd { .. } => Self::Truncated,
             ParserError::NoItemsFound => Self::NoKey,
             _ => Self::Damaged,
@@ -38,9 +42,35 @@ impl PemError {
     }
 }
 
-/// Removes the indentation that a YAML file or a mail adds, and invisible characters around lines.
-pub fn unindented(text: &str) -> String {
-    text.lines().flat_map(|line| [pasted::trim(line), "\n"]).collect()
+/// Returns a text as strict parsers need it: without the indentation that a YAML file or a mail
+/// adds, and with a line break wherever `cat` has joined files that lack their last one.
+pub fn tidy(text: &str) -> String {
+    // PEM is ASCII, so these are all that distinguishes UTF-16 that was read as UTF-8.
+    let text = text.replace(['\0', char::REPLACEMENT_CHARACTER], "");
+    let lines = text.split(['\n', '\r']).map(pasted::trim).flat_map(|line| {
+        let marker = line.find(BEGIN).filter(|_| line.ends_with('-') && !line.starts_with('#'));
+        <[&str; 2]>::from(line.split_at(marker.unwrap_or(0))).map(pasted::trim)
+    });
+    lines.filter(|line| !line.is_empty()).flat_map(|line| [line, "\n"]).collect()
+}
+
+/// Like [`tidy`], and refuses a section that lacks a marker, which the parser would skip.
+fn whole(text: &str) -> Result<String, PemError> {
+    let (text, mut is_open) = (tidy(text), false);
+    for line in text.lines().filter(|line| line.starts_with(BEGIN) || line.starts_with(END)) {
+        match (line.starts_with(BEGIN), is_open) {
+            (true, _) if line.contains(END) => return Err(PemError::OneLine),
+            (true, true) => return Err(PemError::Truncated),
+            (false, false) => return Err(PemError::Headless),
+            (begins, _) => is_open = begins,
+        }
+    }
+    Ok(text)
+}
+
+/// Returns the certificates that can be read, for a text that an earlier release has accepted.
+pub fn readable_certificates(text: &str) -> Vec<CertificateDer<'static>> {
+    CertificateDer::pem_slice_iter(tidy(text).as_bytes()).map_while(Result::ok).collect()
 }
 
 /// Returns the canonical PEM of a certificate: lines of 64 characters that end with a single line
@@ -73,13 +103,13 @@ fn encode(label: &str, der: &[u8]) -> String {
 /// Returns all certificates of a PEM text in order; other sections and text between them are
 /// ignored.
 pub fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, PemError> {
-    let found: Result<_, _> = CertificateDer::pem_slice_iter(unindented(text).as_bytes()).collect();
+    let found: Result<_, _> = CertificateDer::pem_slice_iter(whole(text)?.as_bytes()).collect();
     found.map_err(|error| PemError::of(text, &error))
 }
 
 /// Returns the first private key of a PEM text.
-pub(super) fn private_key(text: &str) -> Result<PrivateKeyDer<'static>, PemError> {
-    PrivateKeyDer::from_pem_slice(unindented(text).as_bytes())
+pub fn private_key(text: &str) -> Result<PrivateKeyDer<'static>, PemError> {
+    PrivateKeyDer::from_pem_slice(whole(text)?.as_bytes())
         .map_err(|error| PemError::of(text, &error))
 }
 
@@ -138,6 +168,27 @@ mod tests {
         ];
         for (text, wanted) in table {
             assert_eq!(private_key(&text).err(), Some(wanted));
+        }
+    }
+
+    #[test]
+    fn no_section_is_skipped() {
+        let one = certificate_pem(b"certificate");
+        let (bare, two) = (one.trim_end(), one.repeat(2));
+        let utf16 =
+            format!("\u{feff}{two}").encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
+        for (text, wanted) in [
+            (bare.repeat(3), Ok(3)),
+            (format!("{bare}\u{feff}{one} {bare}subject=a\n{one}"), Ok(4)),
+            (two.replace('\n', "\r"), Ok(2)),
+            (String::from_utf8_lossy(&utf16).into(), Ok(2)),
+            (format!("# {}\n{one}", bare.replace('\n', "\n# ")), Ok(1)),
+            (two.replacen(END, "", 1), Err(PemError::Truncated)),
+            (two.replacen(BEGIN, "", 1), Err(PemError::Headless)),
+            (two.replacen('\n', " ", 2), Err(PemError::OneLine)),
+            (one.replacen('\n', "\nProc-Type: 4,ENCRYPTED\n", 1), Err(PemError::Encrypted)),
+        ] {
+            assert_eq!(certificates(&text).map(|all| all.len()), wanted, "{text}");
         }
     }
 

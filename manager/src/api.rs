@@ -26,7 +26,7 @@ pub mod probe;
 mod raft;
 pub mod root;
 mod route_certificates;
-mod routes;
+pub mod routes;
 mod secrets;
 mod service_actions;
 mod services;

@@ -12,7 +12,8 @@ use weft_proto::{convert::fault, v1};
 
 use crate::{
     condition::{self, Severity},
-    objects::{Objects, is_running},
+    objects::{Objects, is_running, or_none},
+    routes,
 };
 use traffic::{Meter, Traffic};
 use weft_client::Client;
@@ -28,6 +29,8 @@ pub struct Overview {
     pub networks: Vec<Network>,
     /// One line for each fault.
     pub faults: Vec<String>,
+    /// Problems with the certificates of routes.
+    pub routes: Vec<Problem>,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -82,11 +85,13 @@ impl Sampler {
         let all = Objects::read(client).await?;
         let ready = all.nodes.iter().filter(|node| node.state() == v1::NodeState::Ready);
         self.0.read(client, ready.map(|node| node.id.clone()).collect()).await;
-        Ok(self.sum_up(&all))
+        let routes = or_none(client.routes().list(v1::ListRoutesRequest {}).await)?.routes;
+        Ok(self.sum_up(&all, &routes))
     }
 
     /// Returns the summaries in the order of the objects.
-    pub fn sum_up(&self, all: &Objects) -> Overview {
+    pub fn sum_up(&self, all: &Objects, routes: &[v1::Route]) -> Overview {
+        let ailing = routes.iter().filter_map(|it| routes::condition(it, Timestamp::now()));
         Overview {
             nodes: all.nodes.iter().map(|it| self.node(it, all.running(&it.id))).collect(),
             services: all
@@ -96,6 +101,7 @@ impl Sampler {
                 .collect(),
             networks: all.networks.iter().map(|it| network(it, all.running(&it.id))).collect(),
             faults: all.faults.iter().filter_map(fault_line).collect(),
+            routes: ailing.map(|it| Problem { text: it.text, hint: it.hint }).collect(),
         }
     }
 

@@ -1,44 +1,97 @@
 //! The certificates of routes in the API: checks of those in secrets, and the state of all.
 
+use tonic::Status;
 use weft_model::{
-    Service, State, Time,
+    Command, Service, State, Time,
     acme::LETS_ENCRYPT,
-    secret::{Secret, SecretData},
+    secret::SecretData,
     spec::{Field, Invalid, Route, RouteTls, ServiceSpec},
 };
-use weft_proto::{convert::value::timestamp, v1};
+use weft_proto::{
+    convert::{status::invalid, value::timestamp},
+    v1,
+};
 
-use crate::https::pem::Leaf;
+use crate::https::pem::{Leaf, is_tidy};
 
-/// Checks the secrets of a service's routes. The state refuses missing ones.
-pub(super) fn check_service(state: &State, spec: &ServiceSpec) -> Result<(), Invalid> {
+/// Level from which nodes tidy a certificate's text for their edge.
+const TIDY_LEVEL: weft_model::schema::Level = 3;
+
+/// Checks the certificates that a command would give to routes.
+pub(super) fn check_command(state: &State, command: &Command, now: Time) -> Result<(), Status> {
+    match command {
+        Command::CreateService { spec, .. } | Command::UpdateService { spec, .. } => {
+            check_service(state, state, spec, now)
+        }
+        Command::UpdateSecret { id, data: Some(data), .. } => {
+            let Some(secret) = state.secret(*id) else { return Ok(()) };
+            let name = &secret.spec.name;
+            let mut users = state.routes().filter(|(service, route)| {
+                route.uses_secret(name) && secret.is_certificate_of(&service.spec)
+            });
+            users.try_for_each(|(_, route)| check(state, route, name, data, now))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Checks the routes of a service with the secrets of `after`. The state refuses missing ones.
+pub(super) fn check_service(
+    before: &State,
+    after: &State,
+    spec: &ServiceSpec,
+    now: Time,
+) -> Result<(), Status> {
     spec.routes.iter().try_for_each(|route| {
-        match (&route.tls, state.served_certificate(&route.host, &route.tls)) {
-            (RouteTls::Secret(name), Some(data)) => check(route, name, data),
+        match (&route.tls, after.served_certificate(&route.host, &route.tls)) {
+            (RouteTls::Secret(name), Some(data)) => check(before, route, name, data, now),
             _ => Ok(()),
         }
     })
 }
 
-/// Checks a new content of a secret against the routes of the `selected` services.
-pub(super) fn check_content(
-    state: &State,
-    secret: &Secret,
+/// Refuses a content that an edge cannot serve, or that would take a working host down.
+fn check(
+    before: &State,
+    route: &Route,
+    secret: &str,
     data: &SecretData,
-    selected: impl Fn(&Service) -> bool,
-) -> Result<(), Invalid> {
-    let name = &secret.spec.name;
-    let mut users = state.routes().filter(|(service, route)| {
-        route.uses_secret(name) && secret.is_certificate_of(&service.spec) && selected(service)
-    });
-    users.try_for_each(|(_, route)| check(route, name, data))
+    now: Time,
+) -> Result<(), Status> {
+    let host = &route.host;
+    let origins = || before.routes().filter(|(_, it)| it.host == *host).map(|(_, it)| &it.tls);
+    // A certificate that stays must not block other changes of its service.
+    if before.served_certificate(host, &route.tls) == Some(data)
+        && origins().any(|it| *it == route.tls)
+    {
+        return Ok(());
+    }
+    let refusal = |why: String| {
+        invalid(&Invalid::new(Field::Route, route, format!("secret {secret} {why}"))
+            .hint("the secret needs the host's valid certificate, its chain and its key, as from: cat fullchain.pem key.pem"))
+    };
+    let leaf = Leaf::serving(data, host).map_err(refusal)?;
+    if !before.supports(TIDY_LEVEL) && !is_tidy(data) {
+        let why =
+            "needs UTF-8, and each BEGIN at the start of a line, until all nodes are upgraded";
+        return Err(refusal(why.to_owned()));
+    }
+    let present = origins().min().and_then(|tls| served(before, host, tls));
+    present.and_then(|it| leaf.worse_than(&it, now)).map_or(Ok(()), |why| Err(refusal(why)))
 }
 
-fn check(route: &Route, secret: &str, data: &SecretData) -> Result<(), Invalid> {
-    Leaf::serving(data, &route.host).map(drop).map_err(|why| {
-        Invalid::new(Field::Route, route, format!("secret {secret} {why}"))
-            .hint("the secret needs the host's certificate, its chain and its key, as from: cat fullchain.pem key.pem")
-    })
+/// Returns why clients refuse the certificate that a host has in a secret.
+fn problem(state: &State, host: &str, tls: &RouteTls, now: Time) -> Option<String> {
+    let RouteTls::Secret(name) = tls else { return None };
+    // After a rollback, the secret may have any content.
+    let leaf = Leaf::of(state.served_certificate(host, tls)?).and_then(|it| it.for_host(host));
+    leaf.map_or_else(Some, |leaf| leaf.flaw(now)).map(|why| format!("secret {name} {why}"))
+}
+
+pub(super) fn notices(state: &State, service: &Service, now: Time) -> Vec<String> {
+    let notice =
+        |it: &Route| Some(format!("route {it}: {}", problem(state, &it.host, &it.tls, now)?));
+    service.spec.routes.iter().filter_map(notice).collect()
 }
 
 /// Returns whether a route of the service needs a certificate by ACME.
@@ -68,10 +121,12 @@ pub(super) fn to_wire(
 ) -> v1::RouteCertificate {
     let mut wire = v1::RouteCertificate::default();
     if let Some(leaf) = served(state, host, tls) {
+        wire.begins = Some(timestamp(leaf.begins));
         (wire.issuer, wire.expires) = (leaf.issuer, Some(timestamp(leaf.expires)));
     }
     if let RouteTls::Secret(name) = tls {
         wire.secret.clone_from(name);
+        wire.problem = problem(state, host, tls, now).unwrap_or_default();
     } else if let Some(record) = state.host_certificate(host) {
         let directory = state.acme_directory();
         let next = record.due(directory).max(record.next_order(directory));

@@ -34,7 +34,9 @@ impl RouteService for Api {
         let (manager, request) = (self.manager()?, request.into_inner());
         let spec = request.spec.clone().unwrap_or_default();
         let choice = |state: &State, _: &mut dyn IdSource| {
-            Ok((creation(state, &request, &spec)?, (certificates::terms(state), firewalls(state))))
+            let (commands, now) = (creation(state, &request, &spec)?, manager.core.clock.now());
+            commands.iter().try_for_each(|it| certificates::check_command(state, it, now))?;
+            Ok((commands, (certificates::terms(state), firewalls(state))))
         };
         let (terms, firewalls) =
             manager.core.decide_all(named(&request)?, choice).await?.unwrap_or_default();
@@ -50,11 +52,8 @@ impl RouteService for Api {
     async fn list(&self, _: Request<v1::ListRoutesRequest>) -> Answer<v1::ListRoutesResponse> {
         let manager = self.manager()?;
         let state = manager.current().await?;
-        let view = View::of(&state, manager.core.clock.now());
-        let mut all = Vec::from_iter(state.routes());
-        all.sort_by_key(|(_, route)| (&route.host, &route.path));
-        let notices = Vec::from_iter(all.first().and_then(|_| unserved(&state)));
-        let routes = all.into_iter().map(|(service, route)| view.to_wire(service, route)).collect();
+        let routes = all(&state, manager.core.clock.now());
+        let notices = Vec::from_iter(routes.first().and_then(|_| unserved(&state)));
         Ok(Response::new(v1::ListRoutesResponse { routes, notices }))
     }
 
@@ -114,6 +113,13 @@ impl RouteService for Api {
         self.manager()?.decide(None, choice).await?;
         Ok(Response::new(v1::RetryRouteResponse {}))
     }
+}
+
+/// Returns all routes, ordered by name.
+pub fn all(state: &State, now: Time) -> Vec<v1::Route> {
+    let (view, mut all) = (View::of(state, now), Vec::from_iter(state.routes()));
+    all.sort_by_key(|(_, route)| (&route.host, &route.path));
+    all.into_iter().map(|(service, route)| view.to_wire(service, route)).collect()
 }
 
 fn find<'a>(state: &'a State, name: &str) -> Result<(&'a Service, &'a Route), Status> {
@@ -224,17 +230,12 @@ impl<'a> View<'a> {
     async fn check(&self, service: &Service, route: &Route) -> Result<(), Unready> {
         let leaf =
             self.tls(route).and_then(|tls| certificates::served(self.state, &route.host, tls));
-        // The clock of the authority may be a little ahead.
-        let soon = self.now + Duration::from_secs(60);
-        let leaf = leaf.filter(|leaf| leaf.begins < soon && self.now < leaf.expires);
+        let leaf = leaf.filter(|leaf| leaf.flaw(self.now).is_none());
         if let Some(missing) = self.to_wire(service, route).certificate.filter(|_| leaf.is_none()) {
             return Err(match (missing.secret.as_str(), missing.problem.as_str()) {
                 ("", "") => Unready::Ordering,
                 ("", problem) => format!("no certificate: {problem}").into(),
-                (name, _) => {
-                    format!("the certificate in secret {name} has expired, or is not valid yet")
-                        .into()
-                }
+                (_, problem) => problem.to_owned().into(),
             });
         }
         if !self.state.tasks_of(service.id).any(|task| task.is_ready()) {

@@ -17,7 +17,7 @@ use weft_proto::{
 use super::{
     Answer, Api,
     networks::{cluster, pruned},
-    pages,
+    pages, route_certificates,
 };
 use crate::{resolve, shared::named};
 
@@ -73,7 +73,10 @@ impl SecretService for Api {
             labels.retain(|key, _| !request.label_rm.contains(key));
             labels.extend(request.label_add.clone());
             let expect = (request.version != 0).then_some(request.version);
-            update(state, &secret, expect, labels, request.data.as_deref(), |_| true)
+            let command =
+                update(state, &secret, expect, labels, request.data.as_deref(), |_| true)?;
+            route_certificates::check_command(state, &command, self.manager()?.core.clock.now())?;
+            Ok(command)
         };
         let (id, state) = self.manager()?.decide(named(&request)?, choice).await?;
         let secret = Some(convert::secret(&state, &*find(&state, request.kind, &id)?));
@@ -132,10 +135,6 @@ pub(super) fn update(
     let data = data.map(|bytes| SecretData::from(bytes.to_vec()));
     let spec = SecretSpec { labels, ..secret.spec.clone() };
     check(&spec, data.as_ref())?;
-    if let Some(data) = &data {
-        super::route_certificates::check_content(state, secret, data, &rolls)
-            .map_err(|error| invalid(&error))?;
-    }
     let users = state.secret_users(secret.id).map(|(service, _)| service);
     let rolled = users.filter(|user| data.is_some() && !user.spec.mode.is_job() && rolls(user));
     let services = rolled.map(|service| service.id).collect();

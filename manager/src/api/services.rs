@@ -30,7 +30,9 @@ use weft_proto::{
     },
 };
 
-use super::{Answer, Api, changes, logs, pages, plan, secrets, service_actions};
+use super::{
+    Answer, Api, changes, logs, pages, plan, route_certificates, secrets, service_actions,
+};
 use crate::{resolve, shared::named};
 
 #[tonic::async_trait]
@@ -44,7 +46,12 @@ impl ServiceService for Api {
         let manager = self.manager()?;
         let name = named(request.get_ref())?;
         let wire = request.into_inner().spec.unwrap_or_default();
-        let (id, state) = manager.decide(name, |state, ids| create(state, &wire, ids)).await?;
+        let choice = |state: &State, ids: &mut dyn IdSource| {
+            let command = create(state, &wire, ids)?;
+            route_certificates::check_command(state, &command, manager.core.clock.now())?;
+            Ok(command)
+        };
+        let (id, state) = manager.decide(name, choice).await?;
         Ok(Response::new(CreateServiceResponse { service: Some(changed(&state, &id)?) }))
     }
 
@@ -77,6 +84,7 @@ impl ServiceService for Api {
         let choice = |state: &State, _: &mut dyn IdSource| {
             let service = resolve::service(state, &request.service)?;
             let command = requested_update(state, &service, &request)?;
+            route_certificates::check_command(state, &command, manager.core.clock.now())?;
             if request.refuse_if_stuck {
                 plan::refuse_if_stuck(&plan::applied(state, command.clone())?, &service)?;
             }
@@ -93,6 +101,7 @@ impl ServiceService for Api {
         let state = self.manager()?.current().await?;
         let service = resolve::service(&state, &request.get_ref().service)?;
         let command = requested_update(&state, &service, request.get_ref())?;
+        route_certificates::check_command(&state, &command, self.manager()?.core.clock.now())?;
         plan::of(&state, &service, command).map(Response::new)
     }
 
@@ -206,6 +215,7 @@ pub(super) fn changed(state: &State, text: &str) -> Result<v1::Service, Status> 
     notices.extend(weft_proto::convert::port::passed_firewalls(state, &service.spec.ports));
     notices.extend(weft_manager_controller::plain::notice(state, &service));
     notices.extend(weft_manager_controller::affinity::notices(state, &service));
+    notices.extend(route_certificates::notices(state, &service, state.now()));
     Ok(v1::Service { notices, ..to_wire(state, &service) })
 }
 
@@ -221,7 +231,6 @@ fn parse_spec(state: &State, wire: &v1::ServiceSpec) -> Result<ServiceSpec, Stat
     spec.container.secrets = secrets::uses(state, wire)?;
     refuse_duplicate_networks(state, &spec).map_err(|error| invalid(&error))?;
     spec.check().and_then(|()| templates::check(&spec)).map_err(|error| invalid(&error))?;
-    super::route_certificates::check_service(state, &spec).map_err(|error| invalid(&error))?;
     // A setting without effect is no reason to refuse a service during an upgrade.
     if !state.supports(weft_model::spec::UnusedLog::LEVEL) {
         spec.unused_log = Default::default();

@@ -79,6 +79,7 @@ async fn decide(
     let choice = |state: &State, ids: &mut dyn IdSource| {
         let mut draft = Draft::new(state);
         draft.deploy(request, ids, allocated)?;
+        draft.check_certificates(state, manager.core.clock.now())?;
         let commands = if request.plan { Vec::new() } else { draft.commands };
         Ok((commands, (draft.state, draft.changes)))
     };

@@ -117,7 +117,7 @@ fn import_root(
         return Err(RotationError::NotAuthority);
     }
     let begins: SystemTime = parsed.validity().not_before.to_datetime().into();
-    let key = pem::to_pkcs8(given.key).unwrap_or_else(|| pem::unindented(given.key));
+    let key = pem::to_pkcs8(given.key).unwrap_or_else(|| pem::tidy(given.key));
     let next =
         Authority::load(&pem::certificate_pem(root), &key, cluster).map_err(RotationError::Key)?;
     if begins > now || next.ends() < now + MIN_VALIDITY {

@@ -18,10 +18,7 @@ use hyper_util::{
     rt::TokioExecutor,
 };
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
-use rustls::{
-    RootCertStore,
-    pki_types::{CertificateDer, pem::PemObject as _},
-};
+use rustls::RootCertStore;
 use tower::BoxError;
 use weft_model::{
     object::ClusterSpec,
@@ -52,9 +49,7 @@ pub(crate) fn check_settings(spec: &ClusterSpec) -> Result<(), Invalid> {
 
 fn roots(pem: &str) -> RootCertStore {
     let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(
-        CertificateDer::pem_slice_iter(pem.as_bytes()).map_while(Result::ok),
-    );
+    roots.add_parsable_certificates(weft_identity::pem::readable_certificates(pem));
     roots
 }
 

@@ -88,7 +88,7 @@ fn own_certificates_paths_and_mistakes() {
     ["old", "new"].into_iter().for_each(|name| ca.self_signed(name, "DNS:*.example.test"));
     let pair = |chain: &str, key: &str| {
         let [chain, key] = [chain, key].map(|name| fs::read_to_string(ca.file(name)).unwrap());
-        let text = format!("\u{feff}{key}\u{feff}{chain}").replace('\n', "\r\n");
+        let text = format!("\u{feff}{}\u{feff}{chain}", key.trim_end()).replace('\n', "\r\n");
         fs::write(ca.file("pair"), text).unwrap();
         ca.file("pair")
     };
@@ -140,6 +140,21 @@ fn own_certificates_paths_and_mistakes() {
     }
     deploy(&lab, &format!("'{SHOP}/api:80'"), "").refused(1, &["it leads to service api"]);
     assert_eq!(weft(&lab, "route ls").ok(), before);
+
+    // An expired certificate replaces no valid one. For a new host it is reported.
+    let (key, past) = (ca.file("old.key"), ca.file("past.pem"));
+    lab.outside(&format!("openssl x509 -in {old} -signkey {key} -days 0 -out {past}")).ok();
+    let (past, expired) = (pair("past.pem", "old.key"), &["certificate that expired"]);
+    weft(&lab, &format!("secret update shop_tls {past}")).refused(1, expired);
+    deploy(&lab, route, &secret).refused(1, expired);
+    weft(&lab, &format!("secret create past {past}")).ok();
+    weft(&lab, &format!("route create --certificate past {SHOP}/b api:80")).refused(1, expired);
+    let new = weft(&lab, "route create -d --certificate past b.example.test api:80");
+    assert!(new.code == 0 && new.stderr.contains(expired[0]), "{new}");
+    for said in ["doctor", "top"].map(|command| weft(&lab, command)) {
+        assert!(said.stdout.contains("https://b.example.test: expired"), "{said}");
+    }
+    weft(&lab, "route rm b.example.test").ok();
 
     weft(&lab, &format!("secret update shop_tls {}", pair("new.pem", "new.key"))).ok();
     answers(&lab, &ca.file("new.pem"), node, &format!("https://{SHOP}"), "shop");

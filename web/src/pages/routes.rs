@@ -1,7 +1,10 @@
 //! Routes and their certificates.
 
-use weft_docker_types::text::time::timestamp;
-use weft_operations::{overview::Problem, routes::certificate_text};
+use weft_operations::{
+    condition::Condition,
+    overview::Problem,
+    routes::{certificate_text, condition},
+};
 use weft_proto::v1::Route;
 
 use super::draft::Draft;
@@ -10,18 +13,9 @@ use crate::{
     view::{Finding, text},
 };
 
-/// Returns a problem if the certificate has expired, or cannot be ordered.
 pub(super) fn finding(cluster: &Snapshot, route: &Route) -> Option<Finding> {
-    let certificate = route.certificate.as_ref().filter(|it| {
-        !it.problem.is_empty()
-            || it.expires.as_ref().and_then(timestamp).is_some_and(|end| end <= cluster.at)
-    })?;
-    let text = format!(
-        "certificate of {}: {}",
-        route.url,
-        certificate_text(Some(certificate), cluster.at)
-    );
-    Some(Finding::problem(&Problem { text, hint: "weft route ls".to_owned() }, "routes", ""))
+    let Condition { text, hint, .. } = condition(route, cluster.at)?;
+    Some(Finding::problem(&Problem { text, hint }, "routes", ""))
 }
 
 pub(super) fn table(page: &mut Draft<'_>, mut routes: Vec<&Route>) {

@@ -1,14 +1,16 @@
 //! TLS for plugins at an `https://` address.
 
-use std::{io, path::PathBuf, sync::Arc};
-
-use rustls::{
-    ClientConfig, RootCertStore,
-    pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject as _},
+use std::{
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
 };
+
+use rustls::{ClientConfig, RootCertStore, pki_types::ServerName};
 use serde::Deserialize;
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, client::TlsStream};
+use weft_identity::pem::{self, PemError};
 use weft_image::registry::any_certificate;
 
 /// `TLSConfig` in `NAME.json`.
@@ -38,25 +40,25 @@ impl Tls {
         let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(io::Error::other)?;
-        let unreadable = |path: &PathBuf, error: rustls::pki_types::pem::Error| {
-            io::Error::other(format!("cannot read {}: {error}", path.display()))
-        };
-        let certificates = |path: &PathBuf| {
-            let all = CertificateDer::pem_file_iter(path);
-            all.and_then(Iterator::collect::<Result<Vec<_>, _>>).map_err(|it| unreadable(path, it))
-        };
         let builder = if self.insecure_skip_verify || self.ca_file.as_os_str().is_empty() {
             builder.dangerous().with_custom_certificate_verifier(any_certificate())
         } else {
             let mut roots = RootCertStore::empty();
-            roots.add_parsable_certificates(certificates(&self.ca_file)?);
+            roots.add_parsable_certificates(read(&self.ca_file, pem::certificates)?);
             builder.with_root_certificates(roots)
         };
         if self.cert_file.as_os_str().is_empty() {
             return Ok(builder.with_no_client_auth());
         }
-        let key = PrivateKeyDer::from_pem_file(&self.key_file);
-        let key = key.map_err(|error| unreadable(&self.key_file, error))?;
-        builder.with_client_auth_cert(certificates(&self.cert_file)?, key).map_err(io::Error::other)
+        let key = read(&self.key_file, pem::private_key)?;
+        builder
+            .with_client_auth_cert(read(&self.cert_file, pem::certificates)?, key)
+            .map_err(io::Error::other)
     }
+}
+
+fn read<T>(path: &Path, parse: fn(&str) -> Result<T, PemError>) -> io::Result<T> {
+    let parsed = std::fs::read(path)
+        .and_then(|bytes| parse(&String::from_utf8_lossy(&bytes)).map_err(io::Error::other));
+    parsed.map_err(|error| io::Error::other(format!("cannot read {}: {error}", path.display())))
 }

@@ -8,7 +8,7 @@ use std::{
 use tonic::{Code, Status};
 use weft_manager_controller::{ids::IdSource, volumes::notices};
 use weft_model::{
-    Command, Network, Service, State,
+    Command, Network, Service, State, Time,
     command::UpdateKind,
     spec::{NetworkSpec, PoolSpec, PublishMode, Reservations},
     stack,
@@ -78,6 +78,19 @@ impl Draft {
         self.remove(&request.prune, obsolete)?;
         if request.refuse_if_stuck && !request.plan {
             self.refuse_if_stuck(&before)?;
+        }
+        Ok(())
+    }
+
+    /// Checks the routes of all services at the end, because secrets and routes change together.
+    pub(super) fn check_certificates(&mut self, before: &State, now: Time) -> Result<(), Status> {
+        for service in self.state.services().filter(|it| !it.spec.routes.is_empty()) {
+            route_certificates::check_service(before, &self.state, &service.spec, now)
+                .map_err(about("service", &service.spec.name))?;
+            let id = service.id.to_string();
+            if let Some(change) = self.changes.iter_mut().find(|change| change.id == id) {
+                change.notices.extend(route_certificates::notices(&self.state, service, now));
+            }
         }
         Ok(())
     }

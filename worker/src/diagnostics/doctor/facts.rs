@@ -107,6 +107,8 @@ pub struct Daemon {
     pub failed: Vec<Failed>,
     /// Services that are not healthy: all on a manager, otherwise those with tasks on this node.
     pub services: Vec<AilingService>,
+    /// Services with a route whose certificate clients refuse, or soon will.
+    pub routes: Vec<AilingService>,
     /// Faults that are in force on this node.
     pub faults: Vec<crate::network::faults::LocalFault>,
     /// Daemon settings that are not in effect.

@@ -28,6 +28,7 @@ const FAILED_MAX: usize = 10;
 pub(super) fn examine(daemon: &Daemon) -> Vec<Finding> {
     let mut findings = data_plane(daemon);
     findings.extend(tasks(daemon));
+    findings.extend(routes(daemon));
     if daemon.locked {
         findings.push(Finding::problem(
             "cluster",
@@ -118,6 +119,16 @@ fn tasks(daemon: &Daemon) -> Vec<Finding> {
         }
     });
     services.chain(failed(&daemon.failed)).collect()
+}
+
+fn routes(daemon: &Daemon) -> impl Iterator<Item = Finding> {
+    daemon.routes.iter().map(|route| {
+        let why = format!("clients reach service {} only with a valid one", route.name);
+        match route.is_fault {
+            true => Finding::problem("routes", &route.text, why, &route.hint),
+            false => Finding::warning("routes", &route.text, why, &route.hint),
+        }
+    })
 }
 
 fn failed(failed: &[Failed]) -> Vec<Finding> {

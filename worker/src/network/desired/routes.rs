@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, net::SocketAddr};
 
 use weft_edge::{Certificate, Config};
+use weft_identity::pem;
 use weft_model::{
     AttachmentId, ServiceId,
     acme::PROBE_TOKEN,
@@ -59,6 +60,8 @@ impl AssignmentIndex<'_> {
 }
 
 fn certificate(host: &HostItem) -> Option<Certificate> {
-    let pem = host.certificate.as_ref()?.text();
+    let text = host.certificate.as_ref()?.text();
+    // Release 0.3.0 has accepted texts with a damaged section that the edge does not see.
+    let pem = if pem::certificates(&text).is_ok() { pem::tidy(&text) } else { text };
     Some(Certificate { hosts: vec![host.name.clone()], chain: pem.clone(), key: pem })
 }
