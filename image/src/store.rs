@@ -110,7 +110,7 @@ struct Record {
     created: Option<String>,
     size: u64,
     layers: Vec<Digest>,
-    /// Whether the image was only pulled, and can therefore be pulled again.
+    /// Whether the image was only pulled or built for a deployment, so that it can be had again.
     #[serde(default)]
     pulled: bool,
     /// Boot ID of the machine, until the image is synced to the disk.

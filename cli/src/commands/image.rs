@@ -123,6 +123,7 @@ pub async fn rm(client: &Client, args: &ImageRmArgs, context: &mut Context<'_>) 
         let request = v1::RemoveImageRequest {
             image: name.clone(),
             force: args.force,
+            only_unused: false,
             request_id: request_id(),
         };
         match client.images().remove(request).await {
@@ -178,6 +179,7 @@ pub async fn prune_all(client: &Client, all: bool) -> Result<v1::PruneImagesResp
 
 /// Prints the names and digests of removed images.
 pub fn print_pruned(pruned: &v1::PruneImagesResponse, context: &mut Context<'_>) -> Result {
+    super::notices::print_notices(&pruned.warnings, context)?;
     let untagged = pruned.untagged.iter().map(|name| format!("untagged: {}", familiar(name)));
     let deleted = pruned.deleted.iter().map(|id| format!("deleted: {id}"));
     print_removed("Deleted Images:", &untagged.chain(deleted).collect::<Vec<_>>(), context)

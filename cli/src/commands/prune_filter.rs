@@ -137,8 +137,12 @@ impl Matching {
             let config = client.images().get(request).await?.into_inner().config;
             let labels = serde_json::from_value(image::labels(&config)).unwrap_or_default();
             // Force is needed for an image with several names.
-            let request =
-                v1::RemoveImageRequest { image: one.id, force: true, request_id: request_id() };
+            let request = v1::RemoveImageRequest {
+                image: one.id,
+                force: true,
+                only_unused: true,
+                request_id: request_id(),
+            };
             if self.matches(&labels, one.created)
                 && let Some(removed) = unless_used(client.images().remove(request).await)?
             {

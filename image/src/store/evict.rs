@@ -37,7 +37,7 @@ impl Store {
     }
 
     /// Removes layers of failed pulls, then images until at most `percent` of the disk are used.
-    /// Only pulled images and images without a tag are removed, and none in `needed`.
+    /// Only pulled, built and untagged images are removed, and none in `needed`.
     pub fn evict(&self, percent: u64, needed: &BTreeSet<Digest>) -> Result<Vec<Digest>, Error> {
         self.remove_abandoned_layers(MIN_AGE)?;
         let unused_for = |image: &Image| age(&self.image_dir(&image.id));
@@ -60,5 +60,23 @@ impl Store {
 /// Returns the time since a file was modified; zero if it is unknown.
 pub(super) fn age(path: &Path) -> Duration {
     let modified = fs::metadata(path).and_then(|meta| meta.modified());
-    modified.ok().and_then(|time| time.elapsed().ok()).unwrap_or_default()
+    let Ok(modified) = modified else { return Duration::ZERO };
+    modified.elapsed().unwrap_or_else(|_| {
+        // The clock was ahead, so the age counts from now. A failure only keeps the file longer.
+        let _ = File::open(path).and_then(|file| file.set_modified(SystemTime::now()));
+        Duration::ZERO
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn time_of_a_clock_that_was_ahead_begins_to_age() {
+        let dir = tempfile::tempdir().unwrap();
+        File::open(&dir).unwrap().set_modified(SystemTime::now() + MIN_AGE).unwrap();
+        assert_eq!(age(dir.path()), Duration::ZERO);
+        assert!(fs::metadata(&dir).unwrap().modified().unwrap() <= SystemTime::now());
+    }
 }

@@ -4,11 +4,15 @@
 //! from its ancestors, so only the root needs the registry, and no node serves more than two others
 //! unless one fails.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use futures::{StreamExt as _, stream};
 use tonic::{Request, Response, Status, transport::Channel};
-use weft_model::{Node, State, Task};
+use weft_model::{Node, State, Task, spec::Role};
 use weft_proto::{
     convert::pin,
     v1::{
@@ -82,13 +86,35 @@ impl ImageDirectoryService for Api {
         request: Request<v1::PinnedImagesRequest>,
     ) -> Answer<v1::PinnedImagesResponse> {
         let state = self.manager()?.current().await?;
-        let specs = state.services().flat_map(|found| found.previous.iter().chain([&found.spec]));
-        let pins = specs.filter_map(|spec| spec.container.image_pin.as_ref());
-        let pinned: BTreeSet<_> = pins.flat_map(|pin| pin.platforms.values()).collect();
-        let mut ids = request.into_inner().ids;
-        ids.retain(|id| pinned.contains(id));
-        Ok(Response::new(v1::PinnedImagesResponse { ids }))
+        let mut answer = needed(&state, request.get_ref());
+        if state.node(calling_node(&request)?).is_none_or(|it| it.spec.role != Role::Manager) {
+            answer.services.clear();
+        }
+        Ok(Response::new(answer))
     }
+}
+
+fn needed(state: &State, asked: &v1::PinnedImagesRequest) -> v1::PinnedImagesResponse {
+    let specs = state.services().flat_map(|found| found.previous.iter().chain([&found.spec]));
+    // After several paused updates, tasks restart with a spec that is older than the previous one.
+    let tasks =
+        state.tasks().filter(|it| it.is_live()).map(|it| (&*it.container, &it.service_name));
+    let ids = BTreeSet::from_iter(&asked.ids);
+    let may_be_asked = |image: &&String| {
+        let base = image.rsplit('/').next().and_then(|last| last.split([':', '@']).next());
+        asked.base_names.iter().any(|name| Some(name.as_str()) == base)
+            || ids.iter().any(|id| id.contains(image.as_str()))
+    };
+    let mut services = BTreeMap::new();
+    for (container, service) in specs.map(|it| (&it.container, &it.name)).chain(tasks) {
+        let pinned = container.image_pin.iter().flat_map(|pin| pin.platforms.values());
+        let unpinned = container.image_pin.is_none().then_some(&container.image);
+        for image in pinned.filter(|id| ids.contains(id)).chain(unpinned.filter(may_be_asked)) {
+            services.insert(image.clone(), service.clone());
+        }
+    }
+    let (ids, unpinned) = services.keys().cloned().partition(|image| ids.contains(image));
+    v1::PinnedImagesResponse { ids, unpinned, services }
 }
 
 /// Returns the nodes that got a task with the same image before `own` did, the earliest first.

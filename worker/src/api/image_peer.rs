@@ -86,7 +86,7 @@ impl ImagePeerService for ImagePeerApi {
         let store = self.0.store();
         let mut all = store.layers().map_err(|error| image_status(error.into()))?;
         all.extend(store.images().iter().map(|image| image.id));
-        all.retain(|blob| keys.contains(&blob_key(blob)));
+        all.retain(|blob| keys.contains(&blob_key(blob)) && !self.0.is_leaving(blob));
         let blobs = all.into_iter().map(String::from).collect();
         Ok(Response::new(v1::ListBlobsResponse { blobs }))
     }

@@ -180,11 +180,15 @@ impl ImageService for ImageApi {
         request: Request<v1::RemoveImageRequest>,
     ) -> Reply<v1::RemoveImageResponse> {
         let request = request.into_inner();
-        let (image, force) = (request.image.clone(), request.force);
+        let (wanted, source) = (request.clone(), self.sources.assigned.borrow().0);
         let remove = async {
             // Reports a missing image with its whole name.
-            self.images().find(&image).await.map_err(image_status)?;
-            let remove = self.remove_by(move |store, used| Ok(store.remove(&image, force, used)?));
+            let id = self.images().find(&wanted.image).await.map_err(image_status)?;
+            let needs = match wanted.only_unused {
+                true => self.images().needs(source).await,
+                false => self.images().needs_of_last_copy(id, source).await,
+            };
+            let remove = self.remove_by(move |store, used| needs.remove(store, &wanted, used));
             let (untagged, deleted, _) = removed(remove.await?);
             Ok(v1::RemoveImageResponse { untagged, deleted })
         };
@@ -196,11 +200,15 @@ impl ImageService for ImageApi {
         request: Request<v1::PruneImagesRequest>,
     ) -> Reply<v1::PruneImagesResponse> {
         let request = request.into_inner();
-        let all = request.all;
+        let (all, source) = (request.all, self.sources.assigned.borrow().0);
         let prune = async {
-            let prune = self.remove_by(move |store, used| Ok(store.prune(all, used)?));
+            let needs = self.images().needs(source).await;
+            let kept =
+                "no manager says which images the services need; those from no registry stay";
+            let warnings = Vec::from_iter(needs.is_unknown.then(|| kept.to_owned()));
+            let prune = self.remove_by(move |store, used| Ok(store.prune(all, &needs.with(used))?));
             let (untagged, deleted, reclaimed) = removed(prune.await?);
-            Ok(v1::PruneImagesResponse { untagged, deleted, reclaimed })
+            Ok(v1::PruneImagesResponse { untagged, deleted, reclaimed, warnings })
         };
         self.retries.once(&request.request_id, &request, prune).await.map(Response::new)
     }
@@ -240,10 +248,10 @@ impl ImageService for ImageApi {
         &self,
         request: Request<v1::OfferImageRequest>,
     ) -> Reply<v1::OfferImageResponse> {
-        let v1::OfferImageRequest { config, names } = request.into_inner();
+        let v1::OfferImageRequest { config, names, built } = request.into_inner();
         let names = names.iter().map(|name| parse_tag(name)).collect::<Result<_, _>>()?;
         let id = Digest::of(&config);
-        let missing = self.images().offer(config, names).await.map_err(image_status)?;
+        let missing = self.images().offer(config, names, built).await.map_err(image_status)?;
         if missing.is_empty() {
             announce("load", &id.to_string());
         }

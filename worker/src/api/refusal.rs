@@ -67,7 +67,14 @@ fn code(error: &Error) -> Code {
 }
 
 pub(super) fn image_status(error: ImageError) -> Status {
-    let status = hinted(image_code(&error), chain(&error), None);
+    let hint = match &error {
+        ImageError::Needed { .. } => {
+            Some("weft image prune -a removes the images that nothing needs")
+        }
+        ImageError::MaybeNeeded(_) => Some("weft doctor"),
+        _ => None,
+    };
+    let status = hinted(image_code(&error), chain(&error), hint);
     match &error {
         ImageError::NotFound(name) => missing_image(status, name),
         ImageError::Store(error) => match &**error {
@@ -104,7 +111,9 @@ fn image_code(error: &ImageError) -> Code {
             _ => Code::Internal,
         },
         ImageError::Registry(error) => registry_code(error),
-        ImageError::Credentials { .. } => Code::FailedPrecondition,
+        ImageError::Credentials { .. } | ImageError::Needed { .. } | ImageError::MaybeNeeded(_) => {
+            Code::FailedPrecondition
+        }
         _ => Code::Internal,
     }
 }

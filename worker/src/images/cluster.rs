@@ -63,11 +63,12 @@ impl Cluster {
     }
 
     /// Returns those of the images that services need, now or after a rollback.
-    pub(super) async fn pinned(&self, ids: Vec<String>) -> Result<Vec<Digest>, Error> {
-        let request = &v1::PinnedImagesRequest { ids };
+    pub(super) async fn pinned(
+        &self,
+        request: &v1::PinnedImagesRequest,
+    ) -> Result<v1::PinnedImagesResponse, Error> {
         let call = |channel| async move { Directory::new(channel).pinned(request.clone()).await };
-        let ids = self.managers.call_any(call).await?.into_inner().ids;
-        Ok(ids.iter().filter_map(|id| id.parse().ok()).collect())
+        Ok(self.managers.call_any(call).await?.into_inner())
     }
 
     pub(super) fn peers(&self, peers: Vec<v1::ImagePeer>) -> Vec<Peer> {

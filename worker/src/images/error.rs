@@ -36,6 +36,11 @@ pub enum Error {
     Credentials { refusal: Arc<pull::Error>, cause: Arc<AuthError> },
     #[error("image {0} is in no registry and on no reachable node; load it again: weft load")]
     NoSource(String),
+    #[error("image {image} is needed by {} or its rollback, and no other copy can take its place",
+        .service.as_ref().map_or("a service".to_owned(), |name| format!("service {name}")))]
+    Needed { image: String, service: Option<String> },
+    #[error("image {0} is in no known registry, and no manager says whether a service needs it")]
+    MaybeNeeded(String),
     #[error("an ID cannot be looked up in a registry")]
     IdInRegistry,
     #[error(transparent)]

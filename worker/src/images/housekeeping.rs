@@ -8,7 +8,7 @@ use weft_model::State;
 use weft_worker_runtime::{Runtime, chain};
 
 use super::Images;
-use crate::cluster::{Assigned, Source};
+use crate::cluster::Assigned;
 use crate::usage::Usage;
 
 /// Default use of the disk, in percent, above which images are removed.
@@ -49,18 +49,14 @@ impl Housekeeping {
         if store.disk_used()? <= self.gc_threshold.into() || store.layers()?.is_empty() {
             return Ok(());
         }
-        let ids = store.images().iter().map(|image| image.id.to_string()).collect();
-        let alone = self.assigned.borrow().0 == Source::Alone;
-        let pinned = match images.cluster() {
-            Some(cluster) => cluster.pinned(ids).await?,
-            None if alone => Vec::new(),
-            // The daemon is starting or locked, and cannot ask which images services need.
-            None => return Ok(()),
-        };
+        let source = self.assigned.borrow().0;
+        let needs = images.needs(source).await;
+        if needs.is_unknown {
+            return Err("no manager says which images the services need".into());
+        }
         let removal = images.remove().await;
         let state = self.own.as_ref().map(|own| Arc::clone(&own.borrow()));
-        let mut needed = Usage::collect(&*self.runtime, state.as_deref()).await?.images();
-        needed.extend(pinned);
+        let needed = needs.with(&Usage::collect(&*self.runtime, state.as_deref()).await?.images());
         let target = self.gc_threshold.saturating_sub(GC_MARGIN).into();
         for id in removal.run(needed, move |store, needed| Ok(store.evict(target, needed)?)).await?
         {

@@ -11,6 +11,7 @@ mod credentials;
 mod error;
 mod housekeeping;
 mod merge;
+mod needs;
 mod offer;
 mod pin;
 mod pull;
@@ -62,6 +63,8 @@ pub struct Images {
     removal: RwLock<()>,
     /// Images of containers that are being created, and how many.
     reserved: Arc<Mutex<BTreeMap<Digest, usize>>>,
+    /// Images that are being removed because another node has them.
+    leaving: Arc<Mutex<BTreeMap<Digest, usize>>>,
 }
 
 /// A container's spec merged with its image.
@@ -76,10 +79,17 @@ pub struct Prepared {
     pub reserved: Option<Reserved>,
 }
 
-/// Prevents the removal of an image until it is dropped.
+/// Counts an image as reserved or as leaving, until it is dropped.
 pub struct Reserved {
     id: Digest,
     all: Arc<Mutex<BTreeMap<Digest, usize>>>,
+}
+
+impl Reserved {
+    fn new(id: Digest, all: &Arc<Mutex<BTreeMap<Digest, usize>>>) -> Self {
+        *lock(all).entry(id).or_default() += 1;
+        Self { id, all: Arc::clone(all) }
+    }
 }
 
 impl Drop for Reserved {
@@ -110,6 +120,7 @@ impl Images {
             written: Arc::default(),
             removal: RwLock::default(),
             reserved: Arc::default(),
+            leaving: Arc::default(),
         })
     }
 
@@ -137,7 +148,7 @@ impl Images {
             (Err(_), Some(pinned)) => pin::own_id(pinned)?,
             (Err(_), None) => self.find(&spec.image).await?,
         };
-        let reserved = Some(self.reserve(id));
+        let reserved = Some(Reserved::new(id, &self.reserved));
         let (name, state_dir) = (spec.image.clone(), self.state_dir.clone());
         let read = move |store: &Store| {
             store.image(&id).map_err(|_| Error::NotFound(familiar(&name)))?;
@@ -187,11 +198,6 @@ impl Images {
         }
         let load = move |store: &Store| Ok(store.load_layout(&path, &Platform::host())?.id);
         self.adding(load).await
-    }
-
-    fn reserve(&self, id: Digest) -> Reserved {
-        *lock(&self.reserved).entry(id).or_default() += 1;
-        Reserved { id, all: Arc::clone(&self.reserved) }
     }
 
     /// Prevents new containers from using images until the removal ends.

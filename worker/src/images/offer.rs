@@ -16,11 +16,12 @@ use super::{Error, Images, reserve};
 
 impl Images {
     /// Stores an image if this node or others have all its layers. Otherwise returns the missing
-    /// ones.
+    /// ones. A `built` image is collected like a pulled one.
     pub(crate) async fn offer(
         &self,
         config: Vec<u8>,
         names: Vec<ImageName>,
+        built: bool,
     ) -> Result<Vec<Digest>, Error> {
         let parsed: ImageConfig =
             weft_image::json::from_slice(&config).map_err(pull::Error::Config)?;
@@ -31,7 +32,8 @@ impl Images {
         missing.retain(|layer| !self.store.has_layer(layer));
         if missing.is_empty() {
             let commit = move |store: &Store| {
-                Ok(store.commit(&NewImage { config: &config, manifest: None, names: &names })?)
+                let image = NewImage { config: &config, manifest: None, names: &names };
+                Ok(if built { store.commit_pulled(&image) } else { store.commit(&image) }?)
             };
             self.adding(commit).await?;
         }

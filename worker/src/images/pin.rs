@@ -47,6 +47,8 @@ impl Images {
         // The complete name, because `db` is also the beginning of some IDs.
         let name = ImageName::parse(&image).ok().filter(|_| !is_id(&image));
         let id = self.resolve(&name.as_ref().map_or_else(|| image.clone(), ToString::to_string))?;
+        // A service is about to need it.
+        self.store.touch(&id);
         let known = self.store.image(&id)?.digests;
         let digest = name.and_then(|name| {
             let mut digests = known.iter().filter_map(|known| known.digest);

@@ -30,6 +30,8 @@ pub struct Destination<'a> {
     /// Managers first. Without a cluster, the daemon itself.
     nodes: Vec<v1::Node>,
     quiet: bool,
+    /// Whether the images were built for a deployment.
+    pub built: bool,
 }
 
 impl<'a> Destination<'a> {
@@ -46,7 +48,7 @@ impl<'a> Destination<'a> {
         };
         // The same node gets every version, and so has most of its layers.
         nodes.sort_by_key(|node| (node.manager.is_none(), node.number));
-        Ok(Self { client, nodes, quiet })
+        Ok(Self { client, nodes, quiet, built: false })
     }
 
     /// Returns the platform that most nodes have; of several, preferably that of this machine.
@@ -89,7 +91,7 @@ impl<'a> Destination<'a> {
                 .or_hint("upgrade it, or use weft load"),
             _ => self.client.refused(what, &status).into(),
         };
-        let mut answer = offer(self.client, image).await.map_err(refused)?;
+        let mut answer = offer(self.client, image, self.built).await.map_err(refused)?;
         let (mut printer, mut bytes, count) =
             (Printer::new(context.terminal.err), 0, answer.missing.len());
         for id in &answer.missing {
@@ -108,7 +110,7 @@ impl<'a> Destination<'a> {
         }
         printer.finish(context.err)?;
         if count > 0 {
-            answer = offer(self.client, image).await.map_err(refused)?;
+            answer = offer(self.client, image, self.built).await.map_err(refused)?;
         }
         if !answer.missing.is_empty() {
             let why = "the node has removed layers before the image was complete";
@@ -185,7 +187,7 @@ impl<'a> Destination<'a> {
             if !(is_second || (node.manager.is_some() && has_name(&client, image).await)) {
                 continue;
             }
-            let why = match client.images().offer(request(image)).await {
+            let why = match client.images().offer(request(image, self.built)).await {
                 Ok(answer) if answer.get_ref().missing.is_empty() => {
                     holders.push(&node.hostname);
                     continue;
@@ -211,13 +213,17 @@ fn platform_of(node: &v1::Node) -> Platform {
         .normalized()
 }
 
-fn request(image: &Packed) -> v1::OfferImageRequest {
+fn request(image: &Packed, built: bool) -> v1::OfferImageRequest {
     let names = image.names.iter().filter(|name| name.digest.is_none()).map(ToString::to_string);
-    v1::OfferImageRequest { config: image.config.clone(), names: names.collect() }
+    v1::OfferImageRequest { config: image.config.clone(), names: names.collect(), built }
 }
 
-async fn offer(client: &Client, image: &Packed) -> Result<v1::OfferImageResponse, Status> {
-    retry!(client, images.offer(request(image))).await
+async fn offer(
+    client: &Client,
+    image: &Packed,
+    built: bool,
+) -> Result<v1::OfferImageResponse, Status> {
+    retry!(client, images.offer(request(image, built))).await
 }
 
 async fn has_name(client: &Client, image: &Packed) -> bool {

@@ -26,7 +26,8 @@ pub(super) async fn build(
         return Ok(());
     }
     let (tool, quiet) = (choose(args.builder).await?, args.flags.wait.quiet);
-    let to = Destination::of(client, "stack deploy", quiet).await?;
+    let mut to = Destination::of(client, "stack deploy", quiet).await?;
+    to.built = true;
     // Nothing is sent before all builds have succeeded.
     let mut built = BTreeMap::<&Build, (&String, Vec<Packed>)>::new();
     for (service, build) in &deployment.builds {

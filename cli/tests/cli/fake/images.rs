@@ -69,7 +69,7 @@ serve!(ImageService, fake, {
         let all = request.all;
         let untagged = if all { vec!["docker.io/library/old:1".into()] } else { Vec::new() };
         let deleted = vec!["sha256:01".into()];
-        PruneImagesResponse { untagged, deleted, reclaimed: 1_500_000 }
+        PruneImagesResponse { untagged, deleted, reclaimed: 1_500_000, warnings: Vec::new() }
     }
     fn offer(request: OfferImageRequest) -> OfferImageResponse {
         OfferImageResponse::default()

@@ -109,8 +109,11 @@ fn removals(answer: &v1::RemoveImageResponse) -> Vec<Removal> {
 
 pub async fn remove(call: &Call, name: &str) -> Reply {
     let force = call.query.flag("force");
-    let answer =
-        change!(call, images.remove(RemoveImageRequest { image: name.into(), force })).await?;
+    let answer = change!(
+        call,
+        images.remove(RemoveImageRequest { image: name.into(), force, only_unused: false })
+    )
+    .await?;
     reply::json(removals(&answer))
 }
 
@@ -131,7 +134,11 @@ pub async fn prune(call: &Call) -> Reply {
     let before = Sizes::measure(call).await?.of_images();
     let mut removed = Vec::new();
     for (image, ..) in filter::select(call, &rules, unused)? {
-        let removal = change!(call, images.remove(RemoveImageRequest { image, force: true })).await;
+        let removal = change!(
+            call,
+            images.remove(RemoveImageRequest { image, force: true, only_unused: true })
+        )
+        .await;
         removed.extend(filter::pruned(removal)?.iter().flat_map(removals));
     }
     let reclaimed = before.saturating_sub(Sizes::measure(call).await?.of_images());

@@ -1,8 +1,10 @@
 //! `weft image send` and `weft stack deploy --build`, with real builders.
 
-use weft_tests::{ARCHITECTURE, Docker, Host, Lab, Output, weft_binary};
+use std::collections::BTreeSet;
 
-use super::{load, shows, start};
+use weft_tests::{ARCHITECTURE, Docker, Host, Lab, Output, eventually, weft_binary};
+
+use super::{TIMEOUT, load, shows, start};
 
 const FOREIGN: &str = "s390x";
 
@@ -215,4 +217,45 @@ fn archives_are_sent_or_refused() {
     let layout = "umoci init --layout oci; umoci new --image oci:1; umoci insert --image oci:1 /bin/busybox /echo";
     laptop.sh(&format!("{layout}; tar -C oci -c . | weft image send -i - echo")).ok();
     lab.host(1).cli("run --rm --pull never --network none echo /echo runs").prints(&["runs"]);
+}
+
+/// psviderski/uncloud#350, moby/moby#36295 and basecamp/kamal#270.
+#[test]
+fn builds_are_collected_and_the_last_needed_copy_stays() {
+    let lab = Lab::new("build-needs", 3);
+    let (manager, worker) = (lab.host(1), lab.host(2));
+    let store = format!("{}/images", worker.state_dir().display());
+    worker.sh(&format!("mkdir -p {store}; mount -t tmpfs -o size=20m weft {store}")).ok();
+    [manager, worker].into_iter().for_each(start);
+    lab.found(1, 1);
+    let laptop = Laptop::new(&lab);
+    laptop.write("app/Dockerfile", "FROM scratch\nCOPY version /");
+    laptop.write("s.yml", "services: {web: {build: app, image: 'app:$TAG', scale: 0}}");
+    let deploy = "echo $n >app/version; TAG=$n weft stack deploy -d --build -c s.yml s";
+    laptop.sh(&format!("for n in 1 2 3; do {deploy}; done")).ok();
+    let tags = |host: &Host| {
+        let list = host.cli("images --format {{.Tag}}").ok();
+        Vec::from_iter(BTreeSet::from_iter(list.lines())).join(" ")
+    };
+    worker.sh(&format!("cd {store}; touch -d '-1 hour' images/*; fallocate -l 18m fill")).ok();
+    worker.restart();
+    eventually("the oldest build is removed", TIMEOUT * 3, || {
+        if tags(worker) == "2 3" { Ok(()) } else { Err(tags(worker)) }
+    });
+
+    load(&lab, manager, "loose:4", 1);
+    manager.cli("service create -d --name loose --replicas 0 --no-resolve-image loose:4").ok();
+    for prune in ["image prune -af --filter label!=a", "image prune -af", "system prune -af"] {
+        manager.cli(prune).ok();
+        assert_eq!(tags(manager), "2 3 4", "{prune}");
+    }
+    manager.cli("rmi -f loose:4").refused(1, &["needed by service loose"]);
+    manager.cli("rmi app:2").prints(&["Deleted"]);
+    worker.cli("rmi app:2").refused(1, &["needed by a service"]);
+    assert_eq!(worker.cli("rmi -f app:2").ok(), "Untagged: app:2");
+
+    manager.kill9();
+    let blind = worker.cli("image prune -af");
+    assert!(blind.code == 0 && blind.stderr.contains("no manager"), "{blind}");
+    assert_eq!(tags(worker), "3 <none>");
 }
