@@ -108,6 +108,11 @@ impl Secret {
             && service.routes.iter().any(|route| route.uses_secret(&self.spec.name))
     }
 
+    pub fn is_used_by(&self, service: &ServiceSpec) -> bool {
+        service.container.secret_versions().any(|used| used.id == self.id)
+            || self.is_certificate_of(service)
+    }
+
     /// Returns the content with this number, if it is still stored.
     pub fn content(&self, number: u64) -> Option<&SecretData> {
         if number == self.number { Some(&self.data) } else { self.earlier.get(&number) }

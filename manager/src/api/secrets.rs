@@ -101,9 +101,9 @@ impl SecretService for Api {
     ) -> Answer<v1::PruneSecretsResponse> {
         let (name, kind) = (named(request.get_ref())?, kind_of(request.get_ref().kind)?);
         let unused = |state: &State| {
-            let ids = state.secrets(kind).map(|secret| secret.id);
-            let unused = ids.filter(|id| state.secret_users(*id).next().is_none());
-            unused.map(|id| Command::RemoveSecret { id }).collect()
+            let specs = || state.services().flat_map(|service| service.specs_in_use());
+            let unused = state.secrets(kind).filter(|it| !specs().any(|spec| it.is_used_by(spec)));
+            unused.map(|secret| Command::RemoveSecret { id: secret.id }).collect()
         };
         let (outcome, before) = self.manager()?.core.decide_each(name, unused).await?;
         let name_of = |id: String| {

@@ -75,6 +75,14 @@ pub struct Service {
 }
 
 impl Service {
+    /// Returns the spec, and the previous one until the update is complete: it may be rolled back.
+    pub fn specs_in_use(&self) -> impl Iterator<Item = &ServiceSpec> {
+        let updating = self.update.as_ref().is_some_and(|update| {
+            !matches!(update.state, UpdateState::Completed | UpdateState::RollbackCompleted)
+        });
+        self.previous.as_deref().filter(|_| updating).into_iter().chain([&*self.spec])
+    }
+
     /// Returns whether this is a job that gets no tasks until its next run.
     pub fn is_between_runs(&self) -> bool {
         self.runs.is_some_and(|runs| runs.last.is_none_or(|run| run.result.is_some()))

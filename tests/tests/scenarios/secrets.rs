@@ -113,6 +113,9 @@ fn bad_secrets_are_refused_and_unused_ones_pruned() {
     sh("weft service create --restart-condition none --config site $IMAGE true")
         .refused(1, &["config site", "does not have"]);
     assert_eq!(sh("weft secret prune -f").ok(), "Deleted Secrets:\nspare");
+    sh("weft service update -d --replicas 1 --secret-rm db --constraint-add node.labels.no==ne web").ok();
+    assert_eq!(sh("weft secret prune -f").ok(), "", "the unfinished update may be rolled back");
+    sh("weft service rollback web").ok();
     sh("weft service update --secret-rm db web; weft secret rm db").ok();
     sh("weft service rollback web").refused(1, &["no such secret: db"]);
     assert_eq!(sh("weft config ls --format '{{.Name}}'").ok(), "db\nsite");

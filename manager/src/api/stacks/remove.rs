@@ -2,9 +2,7 @@
 
 use tonic::Status;
 use weft_manager_controller::volumes::notices;
-use weft_model::{
-    Command, Desired, State, object::UpdateState, secret::SecretKind, spec::ServiceSpec, stack,
-};
+use weft_model::{Command, Desired, State, secret::SecretKind, spec::ServiceSpec, stack};
 use weft_proto::v1::{StackAction, StackChange};
 
 use super::{Draft, change};
@@ -66,23 +64,14 @@ fn objects(state: &State, stack: &str) -> Vec<(Command, StackChange)> {
     all
 }
 
-/// Returns what uses the object of a removal. A service uses those of its previous spec until its
-/// update is complete, because it may be rolled back.
+/// Returns what uses the object of a removal.
 fn users(state: &State, removal: &Command) -> Vec<String> {
     let uses = |spec: &ServiceSpec| match removal {
         Command::RemoveNetwork { id } => spec.networks.iter().any(|usage| usage.network == *id),
-        Command::RemoveSecret { id } => {
-            spec.container.secret_versions().any(|used| used.id == *id)
-                || state.secret(*id).is_some_and(|it| it.is_certificate_of(spec))
-        }
+        Command::RemoveSecret { id } => state.secret(*id).is_some_and(|it| it.is_used_by(spec)),
         _ => false,
     };
-    let services = state.services().filter(|service| {
-        let updating = service.update.as_ref().is_some_and(|update| {
-            !matches!(update.state, UpdateState::Completed | UpdateState::RollbackCompleted)
-        });
-        uses(&service.spec) || (updating && service.previous.as_deref().is_some_and(uses))
-    });
+    let services = state.services().filter(|service| service.specs_in_use().any(uses));
     let mut users: Vec<_> = services.map(|user| format!("service {}", user.spec.name)).collect();
     if let Command::RemoveNetwork { id } = removal
         && users.is_empty()
