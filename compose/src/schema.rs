@@ -10,6 +10,8 @@ use crate::{
 
 /// Maximum edit distance between a mistyped key and the one that is suggested.
 const TYPOS_MAX: usize = 2;
+/// Maximum number of keys that a hint lists.
+const LISTED_MAX: usize = 4;
 
 /// Keys, separated by spaces, with the shape of their values.
 pub(crate) type Keys = &'static [(&'static str, Shape)];
@@ -93,7 +95,7 @@ impl Checker<'_> {
         for (key, mut node) in std::mem::take(map) {
             let found = keys.iter().find(|(names, _)| names.split(' ').any(|name| name == key));
             match found.map(|(_, shape)| shape) {
-                None if key.starts_with(OWN) => {
+                None if key.starts_with("x-") && resembles_own(&key, keys) => {
                     let hint = "Weft has no such key at this place".to_owned();
                     self.warnings.push(node.ignored(meant(&key, keys).unwrap_or(hint)));
                 }
@@ -181,6 +183,18 @@ pub(crate) fn expected(node: &Node, what: &str) -> Diagnostic {
     node.diagnostic(format!("expected {what}, found {found}"))
 }
 
+/// Returns whether an extension was probably meant for Weft.
+fn resembles_own(key: &str, keys: Keys) -> bool {
+    let key = format!("{key:.60}").to_ascii_lowercase();
+    let is_near =
+        |name: &str| name.starts_with(OWN) && strsim::damerau_levenshtein(name, &key) <= TYPOS_MAX;
+    key.starts_with(OWN.trim_end_matches('-')) || names(keys).any(is_near)
+}
+
+fn names(keys: Keys) -> impl Iterator<Item = &'static str> {
+    keys.iter().flat_map(|(names, _)| names.split(' '))
+}
+
 fn unknown(key: &str, node: &Node, keys: Keys) -> Diagnostic {
     let hint = "check the indentation; keys of your own must begin with x-".to_owned();
     node.diagnostic("unknown key").hint(meant(key, keys).unwrap_or(hint))
@@ -189,7 +203,6 @@ fn unknown(key: &str, node: &Node, keys: Keys) -> Diagnostic {
 /// Returns a hint if a key is misplaced or mistyped.
 fn meant(key: &str, keys: Keys) -> Option<String> {
     let key = format!("{key:.60}").to_ascii_lowercase();
-    let names = |keys: Keys| keys.iter().flat_map(|(names, _)| names.split(' '));
     let parent = keys.iter().find_map(|(parents, shape)| match shape {
         Shape::Object(inner) if names(inner).any(|name| name == key) => parents.split(' ').next(),
         _ => None,
@@ -200,8 +213,11 @@ fn meant(key: &str, keys: Keys) -> Option<String> {
     };
     match (parent, names(keys).filter_map(|name| Some((typos(name)?, name))).min()) {
         (Some(parent), _) => Some(format!("move it under `{parent}`")),
-        (None, Some((typos, name))) if typos <= TYPOS_MAX => {
+        (None, Some((typos, name))) if typos <= TYPOS_MAX && 2 * typos < key.len() => {
             Some(format!("did you mean `{name}`?"))
+        }
+        _ if names(keys).count() <= LISTED_MAX => {
+            Some(format!("the keys here are {}", Vec::from_iter(names(keys)).join(", ")))
         }
         _ => None,
     }

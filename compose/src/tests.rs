@@ -52,6 +52,8 @@ fn variables_are_substituted() {
         ("${SET:+a}${EMPTY:+b}${EMPTY+c}${UNSET+d}${EMPTY?}", "ac"),
         ("${UNSET:-${SET}-{{.Task.Slot}}}", "set-{{.Task.Slot}}"),
         ("$$SET $1 $(id) é$", "$$SET $$1 $$(id) é$$"),
+        ("${UNSET:-a:$2y$05$abcDEF/x} ${UNSET-$apr1$A.$B}", "a:$$2y$$05$$abcDEF/x $$apr1$$A.$$B"),
+        ("${UNSET:-a$SET}${UNSET:-$UNSET}", "aset"),
         ("$FILE", "set in file"),
     ] {
         let files = [
@@ -144,6 +146,9 @@ fn warnings_name_file_line_and_key() {
         ("expose: [80]", "1.yml:3: services.web.expose: ignored: services on a common"),
         ("user: $UNSET", "1.yml:3: services.web.user: the variable UNSET is not set"),
         ("depends_on:\n- db", "1.yml:4: services.web.depends_on[0]: ignored: the stack has no"),
+        ("x-Weft_Schedule: a", "did you mean `x-weft-schedule`?"),
+        ("x-wfet-schedule: a", "did you mean `x-weft-schedule`?"),
+        ("x-weft: {schedule: a}", "Weft has no such key"),
         ("depends_on: [web]", "depend on each other"),
         ("command: sleep\u{a0}1", "1.yml:3: services.web.command: U+00A0 looks like a space"),
         ("profiles: [debug]", "1.yml:2: services.web: ignored: deployed only with --profile debug"),
@@ -162,6 +167,7 @@ fn errors_name_the_file_and_line() {
         (String::new(), "1.yml: the file is empty"),
         ("a: 1\n---\nb: 2".into(), "1.yml:3: more than one"),
         (web("imgae: a"), "1.yml:3: services.web.imgae: unknown key; did you mean `image`?"),
+        (web("x-weft-routes: [{host: a}]"), "the keys here are name,"),
         (web("replicas: 2"), "move it under `deploy`"),
         (web("user: a\nuser: b"), "1.yml:4: the key `user` is already in line 3"),
         (web("user: a: b"), "1.yml:3: invalid YAML"),

@@ -46,9 +46,10 @@ impl Interpolator<'_> {
             } else if let (name, after) = split_name(rest)
                 && !name.is_empty()
             {
-                if look_up(self.variables, name).is_none()
-                    && self.may_be_password(node, before, name)
-                {
+                let is_unset = look_up(self.variables, name).is_none();
+                if is_unset && depth > 0 && is_text(&result, name) {
+                    result.extend(["$", name]);
+                } else if is_unset && self.may_be_password(node, before, name) {
                     let message = "the text after a `$` names a variable that is not set";
                     self.budget.charge_for(node, size_of::<Diagnostic>() + node.path.len())?;
                     self.warnings.push(node.diagnostic(format!("{message}; {LITERAL_HINT}")));
@@ -99,6 +100,14 @@ impl Interpolator<'_> {
             }
         }
     }
+}
+
+/// Returns whether `$name` in a default is text, as in the hash `$2y$05$abc`, and no second choice
+/// as in `${A:-$B}`.
+fn is_text(before: &str, name: &str) -> bool {
+    name.contains(char::is_lowercase)
+        || before.contains('$')
+        || before.ends_with(char::is_alphanumeric)
 }
 
 /// Returns the value in the first set that has the name.
