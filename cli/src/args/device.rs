@@ -36,7 +36,7 @@ pub struct DeviceAddArgs {
     #[arg(long)]
     pub network: String,
     /// Service that the device may connect to, such as web, db:5432 or voice:5000-5010/udp
-    #[arg(long, required = true, value_name = "SERVICE[:PORT]", value_delimiter = ',', value_parser = allow)]
+    #[arg(long, required = true, value_name = "SERVICE[:PORT]", value_parser = allow)]
     pub allow: Vec<Allowed>,
     /// Time until the device loses its access, or "never" [default: 90d]
     #[arg(long, value_name = "DURATION", value_parser = lifetime)]
@@ -65,16 +65,29 @@ pub struct DeviceAddArgs {
 pub struct Allowed(pub Vec<String>);
 
 fn allow(text: &str) -> Result<Allowed, String> {
-    let text = text.trim();
-    let Some((service, ports)) = text.split_once(':') else {
-        return Ok(Allowed(vec![text.to_owned()]));
-    };
-    let (range, protocol) = values::run::ports(ports)?;
-    Ok(Allowed(range.map(|port| format!("{service}:{port}/{protocol}")).collect()))
+    let (mut entries, mut last) = (Vec::new(), None);
+    for item in text.split(',').map(str::trim) {
+        // `web:80,443` has two ports of one service.
+        let further = last.filter(|_| values::run::ports(item).is_ok()).map(|it| (it, item));
+        let with_ports = item.split_once(':').or(further);
+        last = with_ports.map(|(service, _)| service);
+        let Some((service, ports)) = with_ports else {
+            entries.push(item.to_owned());
+            continue;
+        };
+        let (range, protocol) = values::run::ports(ports)?;
+        entries.extend(range.map(|port| format!("{service}:{port}/{protocol}")));
+    }
+    Ok(Allowed(entries))
 }
 
 /// Parses a duration or a number of days. Only the word "never" gives zero.
 fn lifetime(text: &str) -> Result<Duration, String> {
+    if text.strip_suffix('M').is_some_and(|number| number.parse::<f64>().is_ok()) {
+        return Err(
+            "M may mean months or minutes; write days as in 90d, or minutes as in 3m".into()
+        );
+    }
     let text = text.to_ascii_lowercase();
     let span = match text.strip_suffix('d').and_then(|days| days.parse::<u16>().ok()) {
         _ if text == "never" => return Ok(Duration::ZERO),

@@ -72,7 +72,11 @@ impl DeviceGateway {
         }
         let own = self.port.to_string();
         let (host, port) = text.rsplit_once(':').unwrap_or((text, &own));
-        let is_name = (1..=253).contains(&host.len())
+        // A name that ends with a number is a mistyped address.
+        let last = host.trim_end_matches('.').rsplit('.').next().unwrap_or_default();
+        let is_name = host.len() <= 253
+            && !host.contains("..")
+            && !last.chars().all(|c| c.is_ascii_digit())
             && host.chars().all(|c| c.is_ascii_alphanumeric() || ".-".contains(c));
         match port.parse::<NonZeroU16>() {
             Ok(port) if is_name || text.parse::<SocketAddr>().is_ok() => {

@@ -46,7 +46,9 @@ impl fmt::Display for Route {
 impl Route {
     /// Splits a name, or the URL that a browser shows, into host and path as they are stored.
     pub fn split(name: &str) -> (String, String) {
-        let url = name.split_once("://").filter(|(it, _)| it.eq_ignore_ascii_case("https"));
+        let url = name
+            .split_once("://")
+            .filter(|(it, _)| ["http", "https"].contains(&&*it.to_ascii_lowercase()));
         let name = url.map_or(name, |(_, rest)| rest);
         let (host, path) = name.split_at(name.find('/').unwrap_or(name.len()));
         let host = host.strip_suffix('.').unwrap_or(host);
@@ -82,7 +84,7 @@ impl Route {
             );
         }
         if name.contains(':') {
-            let hint = "routes use ports 80 and 443; for plain HTTP, turn TLS off";
+            let hint = "leave it out: routes use HTTP and HTTPS on ports 80 and 443";
             return invalid("the host has a scheme or a port", hint);
         }
         if name.len() > HOST_MAX || !name.split('.').all(is_label) {

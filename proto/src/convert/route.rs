@@ -34,6 +34,11 @@ fn spec_of(wire: &v1::RouteSpec) -> Result<Route, Invalid> {
         (secret, false) => RouteTls::Secret(secret.to_owned()),
         (_, true) => return Err(invalid("has a certificate, but TLS is turned off")),
     };
+    if !no_tls && name.to_ascii_lowercase().starts_with("http://") {
+        return Err(invalid("begins with http://, but has TLS").hint(
+            "leave out http://, or turn TLS off: --no-tls, or `tls: false` in a stack file",
+        ));
+    }
     let (host, path) = Route::split(name);
     Ok(Route { host, path, port, tls })
 }

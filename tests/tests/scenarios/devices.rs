@@ -89,7 +89,7 @@ fn device_reaches_only_what_is_allowed_until_it_is_removed() {
     assert_eq!(listener(n1).ok(), "");
 
     n1.sh("ip addr add 10.99.0.77/24 dev eth0").ok();
-    let own = connect(&lab, 3, "laptop", "--allow WEB:80,web:80/udp,db:81 --endpoint 10.99.0.77");
+    let own = connect(&lab, 3, "laptop", "--allow WEB:80,80/udp,db:81 --endpoint 10.99.0.77");
     let other = connect(&lab, 4, "phone", "--allow db --no-dns --expires never");
     let (web, db) = (lab.host(2).container("web"), lab.host(2).container("db"));
     let task = db.address("shop").expect("an address");
@@ -174,6 +174,8 @@ fn bad_devices_change_nothing_and_expiry_needs_no_daemon() {
         ("--allow web:http a", 2, "--allow"),
         ("--allow web:1-999 a", 1, "from 1 to 256"),
         ("--allow web --expires 0 a", 2, "never"),
+        ("--allow web --expires 3M a", 2, "months"),
+        ("--allow web --endpoint 10.99.0.300 a", 1, "HOST:PORT"),
         ("--allow web --gateway n9 a", 1, "n9"),
         ("--allow web --endpoint https://example.com a", 1, "HOST:PORT"),
         ("--allow web --endpoint 'a\nMTU = 1' a", 1, "HOST:PORT"),

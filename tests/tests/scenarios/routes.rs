@@ -113,12 +113,16 @@ fn own_certificates_paths_and_mistakes() {
     answers(&lab, old, node, "http://a.plain.test", "api");
     assert_eq!(weft(&lab, "service ps -q api").ok(), tasks);
 
+    for command in ["info", "cluster inspect"] {
+        weft(&lab, command).prints(&[Pebble::DIRECTORY]);
+    }
     let before = weft(&lab, "route ls").ok();
     for (line, why) in [
         ("route create SHOP.example.test api:80", "already leads to shop_web:80"),
         ("route create a_b.test api:80", "not a DNS name"),
         ("route create bücher.test api:80", "Punycode"),
         ("route create a.test:8443 api:80", "a scheme or a port"),
+        ("route create http://a.test api:80", "--no-tls"),
         ("route create a.test/x/../y api:80", "a path has"),
         ("route create *.a.test api:80", "wildcard"),
         ("route create 10.99.0.1 api:80", "needs a name"),
@@ -160,7 +164,7 @@ fn own_certificates_paths_and_mistakes() {
     answers(&lab, &ca.file("new.pem"), node, &format!("https://{SHOP}"), "shop");
     let shown = weft(&lab, &format!("route inspect https://{SHOP}/api")).json();
     assert_eq!(shown[0]["Certificate"]["Issuer"], "CN=new");
-    weft(&lab, "route create -d --replace --no-tls *.plain.test shop_web:80").ok();
+    weft(&lab, "route create -d --replace --no-tls http://*.plain.test shop_web:80").ok();
     answers(&lab, old, node, "http://a.plain.test", "shop");
     weft(&lab, &format!("route rm {SHOP}/api")).ok();
     deploy(&lab, "", "").ok();

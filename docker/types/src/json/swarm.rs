@@ -74,6 +74,7 @@ objects! {
         "EncryptOverlays" encrypt: Option<bool> [omitempty unsupported],
         "KeyRotation" key_rotation: Option<u64> [omitempty unsupported],
         "WireguardPort" wireguard_port: Option<u32> [omitempty unsupported],
+        "ACMEDirectory" acme_directory: String [omitempty unsupported],
         "AllowFaults" allow_faults: Option<bool> [omitempty unsupported],
     }
 
@@ -127,7 +128,7 @@ impl Swarm {
             autolock,
             swarm_tuning: _,
             daemon_grace_period: _,
-            acme_directory: _,
+            acme_directory,
             acme_ca: _,
             allow_faults,
         } = spec.unwrap_or_default();
@@ -148,6 +149,7 @@ impl Swarm {
                     key_rotation: Some(nanoseconds(key_rotation)),
                     wireguard_port: Some(wireguard_port),
                     allow_faults: Some(allow_faults),
+                    acme_directory,
                 },
                 dispatcher: Dispatcher::default(),
                 raft: Raft::default(),
