@@ -20,7 +20,6 @@ use crate::{args::PruneFilterArgs, commands::Context, error::Result};
 pub struct Matching {
     filters: Filters,
     until: Option<Timestamp>,
-    spared: Vec<Filters>,
 }
 
 impl Matching {
@@ -28,19 +27,15 @@ impl Matching {
     pub fn new(args: &PruneFilterArgs, context: &Context<'_>) -> Result<Option<Self>> {
         let filters = Filters::new(&args.filters, &["label", "label!", "until"])?;
         filters.check("until", values::since)?;
-        let until = filters
-            .last("until")
-            .and_then(|text| values::since(text).ok())
-            .map(|time| time.at((context.now)()));
-        let spared =
-            args.filters.chunks(1).filter_map(|one| Filters::new(one, &["label!"]).ok()).collect();
-        Ok((!args.filters.is_empty()).then_some(Self { filters, until, spared }))
+        let until =
+            filters.all("until").flat_map(values::since).map(|it| it.at((context.now)())).min();
+        Ok((!args.filters.is_empty()).then_some(Self { filters, until }))
     }
 
     fn matches(&self, labels: &BTreeMap<String, String>, created: Option<ProtoTimestamp>) -> bool {
         let created = created.as_ref().and_then(timestamp);
         self.filters.labels("label", labels)
-            && !self.spared.iter().any(|one| one.labels("label!", labels))
+            && !self.filters.spares(labels)
             && self.until.is_none_or(|until| created.is_some_and(|created| created < until))
     }
 

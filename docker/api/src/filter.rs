@@ -16,7 +16,7 @@ pub enum Rule<T> {
     Word(fn(&T) -> &str),
     Pattern(fn(&T) -> &str),
     Labels(fn(&T) -> &Labels),
-    /// Excludes objects with these labels.
+    /// Excludes objects with one of these labels.
     NotLabels(fn(&T) -> &Labels),
     /// The time is before the given one.
     Before(fn(&T) -> &str),
@@ -42,10 +42,12 @@ pub fn select<T>(call: &Call, rules: &[(&str, Rule<T>)], mut all: Vec<T>) -> Res
                 all.retain(|object| pattern.matches(text(object)));
             }
             Rule::Labels(labels) => all.retain(|object| filters.labels(key, labels(object))),
-            Rule::NotLabels(labels) => all.retain(|object| !filters.labels(key, labels(object))),
+            Rule::NotLabels(labels) => all.retain(|object| !filters.spares(labels(object))),
             Rule::Before(time) => {
-                let until = query::time(last).map_err(invalid)?;
-                all.retain(|object| time(object).parse().is_ok_and(|at: Timestamp| at < until));
+                for text in filters.all(key) {
+                    let until = query::time(text).map_err(invalid)?;
+                    all.retain(|object| time(object).parse().is_ok_and(|at: Timestamp| at < until));
+                }
             }
             Rule::Is(test) => {
                 let wanted = boolean(last).map_err(invalid)?;

@@ -75,6 +75,16 @@ impl Query {
         !matches!(value.as_str(), "" | "0" | "no" | "false" | "none")
     }
 
+    /// Returns a flag that allows a loss. [`Self::flag`], like Docker, takes any unknown word for true.
+    pub fn consent(&self, key: &str) -> Result<bool> {
+        let read = |text: &str| match text.trim().to_ascii_lowercase().as_str() {
+            "yes" | "y" | "on" => Ok(true),
+            "no" | "n" | "off" | "none" | "null" | "undefined" => Ok(false),
+            other => values::boolean(other),
+        };
+        Ok(self.parsed(key, read)?.unwrap_or(false))
+    }
+
     /// Returns a flag that is set unless the client says otherwise.
     pub fn flag_or_true(&self, key: &str) -> bool {
         self.text(key).is_empty() || self.flag(key)
@@ -136,6 +146,12 @@ mod tests {
             assert_eq!(Query::new(text).filters().unwrap(), [("label".into(), "a=b c".into())]);
         }
         assert!(Query::new(r#"filters={"label":1}"#).filters().is_err());
+    }
+
+    #[test]
+    fn unknown_word_is_no_consent() {
+        let found = ["v=True", "v=off", "v=", "v=flase"].map(|it| Query::new(it).consent("v").ok());
+        assert_eq!(found, [Some(true), Some(false), Some(false), None]);
     }
 
     #[test]

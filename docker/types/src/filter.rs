@@ -7,6 +7,9 @@ use regex::RegexSet;
 
 use crate::text::escape::shown;
 
+/// The key of labels that protect an object from `prune`.
+const SPARED: &str = "label!";
+
 /// An unknown key or an invalid value.
 #[derive(Debug, thiserror::Error)]
 #[error("{what}: {why}")]
@@ -27,6 +30,13 @@ impl Filters {
                 let why = format!("unknown key {:?}: use {}", shown(key), known.join(", "));
                 return Err(FilterError { what: "--filter".into(), why });
             }
+            // Such a label would match nothing, and so protect nothing.
+            let label = value.split('=').next().unwrap_or_default();
+            if key == SPARED && (label.is_empty() || label.trim() != label || label.contains(',')) {
+                let why =
+                    format!("{:?} is no label: give K or K=V, one for each filter", shown(value));
+                return Err(wrong(key, why));
+            }
             filters.entry(key.clone()).or_default().push(value.clone());
         }
         Ok(Self(filters))
@@ -44,6 +54,10 @@ impl Filters {
     ) -> Result<(), FilterError> {
         let mut values = self.0.get(key).into_iter().flatten();
         values.try_for_each(|value| read(value).map(drop)).map_err(|why| wrong(key, why))
+    }
+
+    pub fn all(&self, key: &str) -> impl Iterator<Item = &str> {
+        self.0.get(key).into_iter().flatten().map(String::as_str)
     }
 
     /// Returns the last value of a key.
@@ -79,10 +93,19 @@ impl Filters {
     /// Returns whether all labels given under the key, `K` or `K=V`, are set.
     pub fn labels(&self, key: &str, labels: &BTreeMap<String, String>) -> bool {
         let wanted = self.0.get(key).map_or(&[][..], Vec::as_slice);
-        wanted.iter().all(|want| match want.split_once('=') {
-            Some((key, value)) => labels.get(key).is_some_and(|found| found == value),
-            None => labels.contains_key(want),
-        })
+        wanted.iter().all(|want| has_label(labels, want))
+    }
+
+    /// Returns whether one of the labels given under `label!` is set.
+    pub fn spares(&self, labels: &BTreeMap<String, String>) -> bool {
+        self.all(SPARED).any(|want| has_label(labels, want))
+    }
+}
+
+fn has_label(labels: &BTreeMap<String, String>, wanted: &str) -> bool {
+    match wanted.split_once('=') {
+        Some((key, value)) => labels.get(key).is_some_and(|found| found == value),
+        None => labels.contains_key(wanted),
     }
 }
 
@@ -137,6 +160,17 @@ mod tests {
         assert!(filters(&[("label", "a=1"), ("label", "b")]).labels("label", &labels));
         assert!(!filters(&[("label", "a=2")]).labels("label", &labels));
         assert!(!filters(&[("label", "a=1"), ("label", "c")]).labels("label", &labels));
+    }
+
+    #[test]
+    fn each_label_protects_and_a_malformed_one_is_refused() {
+        let given = |label: &str| {
+            Filters::new(&["a", label].map(|it| (SPARED.into(), it.into())), &[SPARED])
+        };
+        assert!(given("b").unwrap().spares(&[("a".into(), String::new())].into()));
+        for label in ["", "=keep", " keep", "keep,until=1h"] {
+            assert!(given(label).is_err(), "{label}");
+        }
     }
 
     #[test]

@@ -103,6 +103,17 @@ pub(super) fn node(present: &NodeSpec, request: &UpdateNodeRequest) -> Result<No
         next.labels.remove(key);
     }
     next.labels.extend(request.label_add.clone());
+    // Any other word would be ignored, and the node would get the keys of all routes.
+    let key = weft_model::Node::EDGE_LABEL;
+    if let Some(value) =
+        next.labels.get_mut(key).filter(|new| present.labels.get(key) != Some(&**new))
+    {
+        match value.trim().to_ascii_lowercase().as_str() {
+            "true" | "yes" | "on" | "1" => *value = true.to_string(),
+            "false" | "no" | "off" | "0" => *value = false.to_string(),
+            _ => return Err(Invalid::new(Field::Label, key, "must be true or false")),
+        }
+    }
     Ok(next)
 }
 
@@ -167,6 +178,19 @@ mod tests {
             UpdateServiceRequest { spec, update_mask: mask(&["update"]), ..Default::default() };
         let next = service(&present, &request).unwrap();
         assert_eq!(next.update.unwrap().parallelism, Some(1));
+    }
+
+    #[test]
+    fn the_label_of_edges_is_understood_or_refused() {
+        let stored = |value: &str| {
+            let label_add = [("weft.edge".to_owned(), value.to_owned())].into();
+            let request = UpdateNodeRequest { label_add, ..Default::default() };
+            node(&NodeSpec::default(), &request).ok()?.labels.remove("weft.edge")
+        };
+        assert_eq!(
+            ["No", "1", "flase"].map(stored),
+            [Some("false".into()), Some("true".into()), None]
+        );
     }
 
     #[test]

@@ -19,13 +19,14 @@ use crate::{
 
 /// Maximum number of routes in a cluster. Every edge has all of them.
 const ROUTES_MAX: usize = 1_000;
-/// Label of a node that overrides whether it serves routes.
-const EDGE_LABEL: &str = "weft.edge";
 
 impl Node {
+    /// Label that overrides whether the node serves routes.
+    pub const EDGE_LABEL: &str = "weft.edge";
+
     /// Returns whether the node serves the routes, and so has the keys of their certificates.
     pub fn is_edge(&self) -> bool {
-        let label = self.spec.labels.get(EDGE_LABEL);
+        let label = self.spec.labels.get(Self::EDGE_LABEL);
         label
             .and_then(|it| it.to_ascii_lowercase().parse().ok())
             .unwrap_or(!self.description.closed)
@@ -178,7 +179,8 @@ impl State {
             let mut edges = self.nodes().filter(|it| it.is_edge()).map(|it| &it.description);
             if let Some(node) = edges.find(|it| is_edge(&it.address.port())) {
                 let name = &node.hostname;
-                let hint = format!("weft node update --label-add {EDGE_LABEL}=false {name}");
+                let hint =
+                    format!("weft node update --label-add {}=false {name}", Node::EDGE_LABEL);
                 let why = format!("{} is the cluster port of node {name}", node.address.port());
                 return Err(Rejected::Forbidden { what, why, hint });
             }

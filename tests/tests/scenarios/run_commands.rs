@@ -126,7 +126,7 @@ fn prune_obeys_filters_and_contexts_select_the_daemon() {
         done
         left() { (weft ps -a; weft network ls; weft volume ls) | grep -c $1; }
         fails 'until' weft system prune -f --filter until=soon
-        weft system prune -f --filter until=1h; test $(left drop) = 3
+        weft system prune -f --filter until=1h --filter until=0s; test $(left drop) = 3
         weft system prune -f --filter 'label!=keep'; weft volume prune -af --filter label=drop
         test $(left drop) = 0; test $(left keep) = 3
 

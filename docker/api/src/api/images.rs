@@ -108,7 +108,7 @@ fn removals(answer: &v1::RemoveImageResponse) -> Vec<Removal> {
 }
 
 pub async fn remove(call: &Call, name: &str) -> Reply {
-    let force = call.query.flag("force");
+    let force = call.query.consent("force")?;
     let answer = change!(
         call,
         images.remove(RemoveImageRequest { image: name.into(), force, only_unused: false })

@@ -109,11 +109,11 @@ pub async fn remove(call: &Call, name: &str) -> Reply {
         return Err(Error::unsupported("the removal of a link"));
     }
     let container = get(call, name).await?;
-    let volumes = match call.query.flag("v") {
+    let volumes = match call.query.consent("v")? {
         true => volumes::anonymous_of(call.client(), &container.id).await?,
         false => Vec::new(),
     };
-    let force = call.query.flag("force");
+    let force = call.query.consent("force")?;
     if !force && container.status != "removing" && !is_stopped(&container) {
         // Clients look for these words.
         return Err(Error::conflict(format!(

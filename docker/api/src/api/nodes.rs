@@ -63,7 +63,7 @@ pub async fn update(call: &Call, name: &str) -> Reply {
 }
 
 pub async fn remove(call: &Call, name: &str) -> Reply {
-    let force = call.query.flag("force");
+    let force = call.query.consent("force")?;
     change!(call, nodes.remove(RemoveNodeRequest { node: name.into(), force })).await?;
     reply::ok()
 }

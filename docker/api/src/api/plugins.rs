@@ -113,13 +113,13 @@ pub async fn enable(call: &Call, name: &str) -> Reply {
 }
 
 pub async fn disable(call: &Call, name: &str) -> Reply {
-    let (plugin, force) = (name.into(), call.query.flag("force"));
+    let (plugin, force) = (name.into(), call.query.consent("force")?);
     change!(call, plugins.disable(DisablePluginRequest { plugin, force })).await?;
     reply::ok()
 }
 
 pub async fn remove(call: &Call, name: &str) -> Reply {
-    let (plugin, force) = (name.into(), call.query.flag("force"));
+    let (plugin, force) = (name.into(), call.query.consent("force")?);
     let answer = change!(call, plugins.remove(RemovePluginRequest { plugin, force })).await?;
     reply::json(Plugin::new(answer.plugin.unwrap_or_default()))
 }

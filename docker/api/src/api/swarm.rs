@@ -202,7 +202,7 @@ pub async fn join(call: &Call) -> Reply {
 }
 
 pub async fn leave(call: &Call) -> Reply {
-    let force = call.query.flag("force");
+    let force = call.query.consent("force")?;
     let left = change!(call, cluster.leave(LeaveRequest { force })).await;
     left.map_err(|status| match status.code() {
         _ if has_no_cluster(&status) => {

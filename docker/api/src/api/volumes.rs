@@ -44,7 +44,7 @@ pub async fn create(call: &Call) -> Reply {
 }
 
 pub async fn remove(call: &Call, name: &str) -> Reply {
-    let force = call.query.flag("force");
+    let force = call.query.consent("force")?;
     change!(call, volumes.remove(RemoveVolumeRequest { name: name.into(), force })).await?;
     reply::no_content()
 }
