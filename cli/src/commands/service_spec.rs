@@ -47,11 +47,13 @@ pub fn create(args: &ServiceCreateArgs, name: &str) -> Result<v1::ServiceSpec> {
         networks: args.network.clone(),
         ports: publish::all(&args.publish),
         routes: Vec::new(),
+        host_lines: Vec::new(),
         named_ports: args.named_port.clone(),
         placement: is_placed.then(|| v1::Placement {
             constraints: args.constraint.clone(),
             max_replicas_per_node: 0,
             preferences: args.placement_pref.clone(),
+            platforms: Vec::new(),
         }),
         // `settings` sets these, for `update` too.
         endpoint_mode: 0,
@@ -286,6 +288,10 @@ pub fn update(
         let placement = spec.placement.get_or_insert_default();
         list(&mut placement.constraints, &args.constraint_add, &args.constraint_rm);
         list(&mut placement.preferences, &args.placement_pref_add, &args.placement_pref_rm);
+    }
+    // The docker command has copied them from the old image.
+    if let Some(placement) = spec.placement.as_mut().filter(|_| args.image.is_some()) {
+        placement.platforms.clear();
     }
     publish::change(&mut spec.ports, &args.publish_add, &args.publish_rm)?;
     publish::change_named(&mut spec.named_ports, &args.named_port_add, &args.named_port_rm)?;

@@ -42,6 +42,7 @@ impl Converter<'_> {
             constraints: constraints.transpose()?.unwrap_or_default(),
             max_replicas_per_node: node.parse_key("max_replicas_per_node", number)?.unwrap_or(0),
             preferences,
+            platforms: Vec::new(),
         })
     }
 }

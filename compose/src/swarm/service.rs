@@ -140,6 +140,8 @@ impl Writer<'_> {
         let RestartPolicy { condition, delay, max_attempts, window } =
             task.restart.take().unwrap_or_default();
         let placement = task.placement.get_or_insert_default();
+        // The docker command has copied them from the image.
+        placement.platforms.clear();
         let preferences = placement.preferences.take().into_iter().flatten();
         let preferences = preferences.map(|it| json!({"spread": it.spread.descriptor}));
         let constraints = placement.constraints.take().into_iter().flatten();

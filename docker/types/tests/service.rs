@@ -38,6 +38,19 @@ mod tests {
     }
 
     #[test]
+    fn hosts_are_shown_as_given_until_they_change() {
+        let hosts = json!(["192.0.2.1 one two", "192.0.2.1 three"]);
+        let shown = |spec: &v1::ServiceSpec| {
+            Value::from(ServiceSpec::new(spec, View::Api(&[])))["TaskTemplate"]["ContainerSpec"]["Hosts"].take()
+        };
+        let mut spec =
+            created(json!({"TaskTemplate": {"ContainerSpec": {"Hosts": hosts}}})).unwrap();
+        assert_eq!(shown(&spec), hosts);
+        spec.container.as_mut().unwrap().hosts.truncate(1);
+        assert_eq!(shown(&spec), json!(["192.0.2.1 one"]));
+    }
+
+    #[test]
     fn all_problems_are_named_by_their_paths() {
         let ports = json!([null, {"HostIP": "::1", "TargetPort": "80", "PublishMode": "all"}]);
         let body = json!({"Labels": {"a": 1}, "EndpointSpec": {"Ports": ports}, "New": {"A": []}});

@@ -52,9 +52,11 @@ pub(crate) fn carries_networks(state: &State, service: &Service, node: &Node) ->
     !node.description.no_ipv6 || !networks.any(|network| network.has_ipv6())
 }
 
-/// Returns whether the service's image exists for the node's platform.
+/// Returns whether the service's image exists for the node's platform, and its placement allows that.
 pub(crate) fn runs_image(service: &Service, node: &Node) -> bool {
-    service.spec.container.image_pin.as_ref().is_none_or(|pin| pin.runs_on(&node.description))
+    let (spec, node) = (&service.spec, &node.description);
+    spec.container.image_pin.as_ref().is_none_or(|pin| pin.runs_on(node))
+        && spec.placement.allows_platform([&node.os, &node.architecture].map(String::as_str))
 }
 
 /// Returns a network or volume driver that the task needs and the node lacks. Running tasks are not

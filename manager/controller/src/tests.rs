@@ -322,6 +322,16 @@ fn constraints_are_honoured_and_explained() {
 }
 
 #[test]
+fn platforms_of_the_placement_are_honoured() {
+    for (platform, running) in [("linux/", 1), ("linux/amd64", 1), ("linux/mips", 0)] {
+        let mut world = World::new(1, "10.0.0.0/24");
+        world.web(1, |spec| spec.placement.platforms = vec!["windows/".into(), platform.into()]);
+        world.settle();
+        assert_eq!(world.running_on(1), running, "{platform}");
+    }
+}
+
+#[test]
 fn a_global_service_has_one_task_on_each_node() {
     let mut world = World::new(3, "10.0.0.0/24");
     world.web(0, |spec| spec.mode = Mode::Global);

@@ -239,6 +239,10 @@ fn parse_spec(state: &State, wire: &v1::ServiceSpec) -> Result<ServiceSpec, Stat
     if !state.supports(weft_model::spec::ContainerSpec::APPARMOR_LEVEL) {
         spec.container.forget_builtin_apparmor();
     }
+    if !state.supports(weft_model::spec::Placement::PLATFORMS_LEVEL) {
+        spec.placement.platforms.clear();
+        spec.host_lines.clear();
+    }
     crate::dispatcher::check_total(&spec).map_err(|error| invalid(&error))?;
     Ok(spec)
 }

@@ -8,6 +8,7 @@ use super::{Node, NodeDescription};
 use crate::spec::{
     ImagePin,
     constraint::{Comparison, Constraint, Key},
+    oci_name,
 };
 
 impl Constraint {
@@ -44,12 +45,7 @@ impl Constraint {
 impl ImagePin {
     /// Returns whether there is an image for the operating system and architecture of a node.
     pub fn runs_on(&self, node: &NodeDescription) -> bool {
-        let architecture = match node.architecture.as_str() {
-            "x86_64" => "amd64",
-            "aarch64" => "arm64",
-            other => other,
-        };
-        let wanted = [node.os.as_str(), architecture];
+        let wanted = [node.os.as_str(), oci_name(&node.architecture)];
         self.platforms.keys().any(|platform| platform.split('/').take(2).eq(wanted))
     }
 }

@@ -52,6 +52,7 @@ pub use near::Near;
 pub use network::{Driver, NetworkSpec, Scope};
 pub use node::{Availability, NodeSpec, Role};
 pub use option::{IpvlanMode, MacvlanMode};
+pub(crate) use pin::oci_name;
 pub use pin::{ImagePin, RegistryAuth};
 pub use policy::{POLICY_PORTS_MAX, Policy};
 pub use pool::PoolSpec;

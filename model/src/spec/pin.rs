@@ -38,6 +38,15 @@ impl ImagePin {
     }
 }
 
+/// Returns the name that images have for an architecture of the kernel.
+pub(crate) fn oci_name(architecture: &str) -> &str {
+    match architecture {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        other => other,
+    }
+}
+
 fn is_platform(text: &str) -> bool {
     let plain = text.bytes().all(|byte| byte.is_ascii_graphic());
     plain && text.len() <= PLATFORMS_MAX && text.contains('/')

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
+use super::pin::oci_name;
 use super::{
     Constraint, ContainerSpec, FailureAction, Field, Invalid, NamedPort, Near, ServicePort,
     UpdateConfig, check_label_count, check_name, named_port,
@@ -133,9 +134,26 @@ pub struct Placement {
     pub max_replicas_per_node: u32,
     /// Node labels whose values the tasks are spread over, the most important first.
     pub spread: Vec<String>,
+    /// `OS/ARCHITECTURE`, of which a node must match one. An empty part matches all.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub platforms: Vec<String>,
 }
 
 impl Placement {
+    /// Level of `platforms`, and of [`ServiceSpec::host_lines`].
+    pub const PLATFORMS_LEVEL: crate::schema::Level = 3;
+
+    /// `platform` is an operating system and an architecture.
+    pub fn allows_platform<'a>(&self, platform: impl IntoIterator<Item = &'a str> + Clone) -> bool {
+        let matches = |wanted: &String| {
+            let mut parts = wanted.split('/').zip(platform.clone()).take(2);
+            parts.all(|(wanted, found)| {
+                wanted.is_empty() || oci_name(wanted).eq_ignore_ascii_case(oci_name(found))
+            })
+        };
+        self.platforms.is_empty() || self.platforms.iter().any(matches)
+    }
+
     /// Returns the constraints on other services, with their names as written.
     pub fn affinities(&self) -> impl Iterator<Item = (super::Affinity, &str)> {
         self.constraints.iter().filter_map(Constraint::affinity)
@@ -190,6 +208,9 @@ pub struct ServiceSpec {
     pub force_update: u64,
     #[serde(default, skip_serializing_if = "is_default")]
     pub unused_log: super::UnusedLog,
+    /// The container's hosts as a client of Docker's API wrote them, which is how it compares them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub host_lines: Vec<String>,
     /// For a service of a stack: the fields that were changed since its last deployment, by their
     /// paths in the API, with the values that the deployment gave them.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -220,6 +241,7 @@ impl ServiceSpec {
             update: UpdateConfig::default(),
             force_update: 0,
             unused_log: super::UnusedLog::default(),
+            host_lines: Vec::new(),
             deployed: BTreeMap::new(),
         }
     }
@@ -236,7 +258,7 @@ impl ServiceSpec {
             container,
             networks,
             ports,
-            placement,
+            placement: Placement { constraints, max_replicas_per_node, spread, platforms: _ },
             reservations,
             force_update,
             // A change of the rest replaces no task.
@@ -254,15 +276,31 @@ impl ServiceSpec {
             rollback: _,
             update: _,
             unused_log: _,
+            host_lines: _,
             deployed: _,
         } = self;
         *container == other.container
             && *networks == other.networks
             && *ports == other.ports
             && self.needs_ingress() == other.needs_ingress()
-            && *placement == other.placement
+            && *constraints == other.placement.constraints
+            && *max_replicas_per_node == other.placement.max_replicas_per_node
+            && *spread == other.placement.spread
+            && self.narrowing_platforms() == other.narrowing_platforms()
             && *reservations == other.reservations
             && *force_update == other.force_update
+    }
+
+    /// Returns the platforms of the placement, unless they allow all of the image's. The docker
+    /// command copies them from the image, and that must replace no task.
+    fn narrowing_platforms(&self) -> &[String] {
+        let allows_all = |pin: &super::ImagePin| {
+            pin.platforms.keys().all(|it| self.placement.allows_platform(it.split('/')))
+        };
+        match self.container.image_pin.as_ref().is_some_and(allows_all) {
+            true => &[],
+            false => &self.placement.platforms,
+        }
     }
 
     /// Returns the ports that DNS lists: the named ones, and published ones with a suitable name.

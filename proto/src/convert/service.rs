@@ -42,6 +42,7 @@ pub fn spec(spec: &ServiceSpec) -> v1::ServiceSpec {
         rollback,
         update,
         unused_log,
+        host_lines,
         // Credentials are never returned.
         registry_auth: _,
         // Only the managers use these.
@@ -66,6 +67,7 @@ pub fn spec(spec: &ServiceSpec) -> v1::ServiceSpec {
         drain_timeout: drain_timeout.map(value::duration),
         named_ports: named_ports.iter().map(port::named).collect(),
         prefer_near: prefer_near.as_ref().map(ToString::to_string).unwrap_or_default(),
+        host_lines: host_lines.clone(),
         restart: Some(self::restart(restart)),
         placement: Some(self::placement(placement)),
         reservations: self::reservations(*reservations),
@@ -115,6 +117,7 @@ pub fn spec_of<E: From<Invalid>>(
         reservations,
         rollback,
         update,
+        host_lines,
         // `auth_of` reads these.
         registry_credentials: _,
     } = wire;
@@ -154,6 +157,7 @@ pub fn spec_of<E: From<Invalid>>(
         update: update_of(UPDATE, update.as_ref())?,
         force_update: 0,
         unused_log: unused_log::of(wire),
+        host_lines: host_lines.clone(),
         deployed: Default::default(),
     })
 }
@@ -264,17 +268,18 @@ fn reservations_of(wire: v1::Reservations) -> Reservations {
 }
 
 fn placement(placement: &Placement) -> v1::Placement {
-    let Placement { constraints, max_replicas_per_node, spread } = placement.clone();
+    let Placement { constraints, max_replicas_per_node, spread, platforms } = placement.clone();
     v1::Placement {
         constraints: constraints.iter().map(ToString::to_string).collect(),
         max_replicas_per_node,
+        platforms,
         preferences: spread.iter().map(|label| format!("{SPREAD}{label}")).collect(),
     }
 }
 
 fn placement_of(wire: Option<&v1::Placement>) -> Result<Placement, Invalid> {
     let Some(wire) = wire else { return Ok(Placement::default()) };
-    let v1::Placement { constraints, max_replicas_per_node, preferences } = wire.clone();
+    let v1::Placement { constraints, max_replicas_per_node, preferences, platforms } = wire.clone();
     let constraints = constraints.iter().map(|text| text.parse());
     let spread = preferences.iter().map(|text| {
         let label = text.strip_prefix(SPREAD).filter(|label| !label.is_empty());
@@ -285,6 +290,7 @@ fn placement_of(wire: Option<&v1::Placement>) -> Result<Placement, Invalid> {
     Ok(Placement {
         constraints: constraints.collect::<Result<_, _>>()?,
         max_replicas_per_node,
+        platforms,
         spread: spread.collect::<Result<_, _>>()?,
     })
 }
@@ -384,6 +390,7 @@ mod tests {
                 constraints: constraints.iter().map(|text| text.parse().unwrap()).collect(),
                 max_replicas_per_node,
                 spread,
+                platforms: vec!["linux/".into()],
             })
     }
 

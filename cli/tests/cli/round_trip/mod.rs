@@ -35,6 +35,7 @@ const CHOSEN: (&str, &str) = (
 );
 const PIN: (&str, &str) = ("container.image_pin", "it is looked up for the image of a service");
 const DECLINED: (&str, &str) = ("container.init_declined", "only Docker's API tells it from none");
+const OF_DOCKER: (&str, &str) = ("placement.platforms host_lines", "only Docker's API has them");
 
 #[test]
 fn the_sample_sets_every_field() {
@@ -69,6 +70,7 @@ const SERVICE_FLAGS_LACK: &[(&str, &str)] = &[
     ("routes", "weft route changes them"),
     PIN,
     DECLINED,
+    OF_DOCKER,
     (
         "container.open_stdin container.privileged container.shm_size container.devices \
          container.gpus container.pid_mode container.ipc_mode container.no_new_privileges \
@@ -125,7 +127,7 @@ fn stack_file_sets_every_field() {
     assert_eq!(warnings, [], "a new key needs its entry in compose/src/keys.rs");
     let files = "cli/src/stack_file/container.rs, with its key in compose/src/keys.rs and in \
                  STACK_FILE of the sample";
-    Syntax { name: "a stack file", files, lacks: &[PIN, DECLINED] }
+    Syntax { name: "a stack file", files, lacks: &[PIN, DECLINED, OF_DOCKER] }
         .check(&services(), &all.request.services);
 }
 

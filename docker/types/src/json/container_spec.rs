@@ -288,6 +288,20 @@ fn hosts_line(entry: &str) -> String {
     format!("{address} {name}")
 }
 
+/// Returns lines of hosts(5) as they come back from the managers: one for each name, and those for
+/// the node last.
+pub(super) fn stored_hosts(lines: &[String]) -> Vec<String> {
+    let (mut fixed, mut of_node) = (Vec::new(), Vec::new());
+    for entry in lines.iter().flat_map(|line| host_entries(line)).flatten() {
+        let (name, address) = entry.split_once(':').unwrap_or_default();
+        match address.parse::<std::net::IpAddr>() {
+            Ok(address) => fixed.push(format!("{address} {name}")),
+            Err(_) => of_node.push(hosts_line(&entry)),
+        }
+    }
+    [fixed, of_node].concat()
+}
+
 /// Converts a line of hosts(5) to `NAME:ADDRESS` for each name.
 pub fn host_entries(line: &str) -> Result<Vec<String>, String> {
     match line.split_whitespace().collect::<Vec<_>>().split_first() {

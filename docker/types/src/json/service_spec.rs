@@ -80,6 +80,7 @@ impl ServiceSpec {
             networks: _,
             restart: _,
             placement: _,
+            host_lines: _,
             // These are in the `EndpointSpec`.
             endpoint_mode: _,
             ports: _,

@@ -6,7 +6,7 @@ use serde_json::Value;
 use weft_proto::v1::{self, RestartCondition};
 
 use super::{
-    container_spec::ContainerSpec,
+    container_spec::{ContainerSpec, stored_hosts},
     meta::{Driver, View, nanoseconds, nonzero_span, span},
 };
 use crate::{lenient, objects, report::Report, text::escape::shown, values::swap::swap_alone};
@@ -58,8 +58,16 @@ objects! {
         "Constraints" constraints: Option<Vec<String>> [omitempty],
         "Preferences" preferences: Option<Vec<Preference>> [omitempty],
         "MaxReplicas" max_replicas: Option<u32> [omitempty],
-        /// Clients copy these from the image, which the manager looks up itself.
-        "Platforms" platforms: () [omitempty ignored],
+        "Platforms" platforms: Vec<Platform> [omitempty],
+    }
+
+    pub struct Platform: Read {
+        "Architecture" architecture: String [omitempty],
+        "OS" os: String [omitempty],
+        /// Clients copy whole platforms from the image.
+        "Variant" variant: () [omitempty ignored],
+        "os.version" os_version: () [omitempty ignored],
+        "os.features" os_features: () [omitempty ignored],
     }
 
     pub struct Preference: Read {
@@ -75,8 +83,13 @@ impl TaskSpec {
     pub(crate) fn new(spec: &v1::ServiceSpec, view: View<'_>) -> Self {
         let container = spec.container.clone().unwrap_or_default();
         let networks = spec.networks.iter().map(|it| NetworkAttachment::new(it.clone(), view));
+        let mut shown = ContainerSpec::new(&container, view);
+        // Another client may have changed the hosts since.
+        if stored_hosts(&spec.host_lines) == shown.hosts {
+            shown.hosts.clone_from(&spec.host_lines);
+        }
         Self {
-            container: Some(ContainerSpec::new(&container, view)),
+            container: Some(shown),
             resources: Resources::new(&container, spec.reservations, view),
             networks: Some(networks.collect()),
             log: container
@@ -96,6 +109,8 @@ impl TaskSpec {
             self;
         report.only("Runtime", &runtime, "container");
         let (new, old) = (container.unwrap_or_default(), spec.container.take().unwrap_or_default());
+        spec.host_lines =
+            Some(new.hosts.clone()).filter(|it| *it != stored_hosts(it)).unwrap_or_default();
         let mut container = report.within("ContainerSpec", |report| new.into_proto(old, report));
         container.log = report.object("LogDriver", log, log_config);
         (container.limits, spec.reservations) = resources.into_proto();
@@ -200,7 +215,12 @@ pub fn condition(condition: RestartCondition) -> &'static str {
 
 impl Placement {
     fn new(placement: v1::Placement, view: View<'_>) -> Self {
-        let v1::Placement { constraints, preferences, max_replicas_per_node } = placement;
+        let v1::Placement { constraints, preferences, max_replicas_per_node, platforms } =
+            placement;
+        let platforms = platforms.iter().map(|text| {
+            let (os, architecture) = text.split_once('/').unwrap_or((text, ""));
+            Platform { os: os.into(), architecture: architecture.into(), ..Default::default() }
+        });
         let preferences = preferences.iter().map(|text| Preference {
             spread: Spread { descriptor: text.strip_prefix("spread=").unwrap_or(text).into() },
         });
@@ -208,12 +228,12 @@ impl Placement {
             constraints: view.sparse(constraints),
             preferences: view.sparse(preferences.collect()),
             max_replicas: view.sparse(max_replicas_per_node),
-            platforms: (),
+            platforms: platforms.collect(),
         }
     }
 
     fn into_proto(self, report: &mut Report) -> v1::Placement {
-        let Self { constraints, preferences, max_replicas, platforms: () } = self;
+        let Self { constraints, preferences, max_replicas, platforms } = self;
         let preferences =
             report.list("Preferences", preferences.unwrap_or_default(), |it, report| {
                 let Preference { spread: Spread { descriptor } } = it;
@@ -223,6 +243,10 @@ impl Placement {
             constraints: constraints.unwrap_or_default(),
             preferences: preferences.into_iter().flatten().collect(),
             max_replicas_per_node: max_replicas.unwrap_or(0),
+            platforms: platforms
+                .iter()
+                .map(|it| format!("{}/{}", it.os, it.architecture))
+                .collect(),
         }
     }
 }
