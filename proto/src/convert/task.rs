@@ -18,6 +18,7 @@ pub fn task(state: &State, task: &Task) -> v1::Task {
     };
     // A task with a later start time is retried then.
     let retry = (task.start_at > state.now()).then_some(task.start_at);
+    let is_delayed = retry.is_some() && task.attempt > 0 && task.node.is_none();
     let mut status = status(&task.status);
     if task.is_ready() {
         let conflicts = port::conflicts(&task.ports, node.map(|node| &**node).into_iter());
@@ -33,7 +34,7 @@ pub fn task(state: &State, task: &Task) -> v1::Task {
         node_id: task.node.map(|node| node.to_string()).unwrap_or_default(),
         node_hostname: node.map(|node| node.description.hostname.clone()).unwrap_or_default(),
         container: Some(container::spec(&task.container)),
-        desired_state: match task.held && task.desired == Desired::Running {
+        desired_state: match (task.held || is_delayed) && task.desired == Desired::Running {
             true => v1::DesiredState::Ready.into(),
             false => desired(task.desired).into(),
         },

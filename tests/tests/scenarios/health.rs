@@ -206,3 +206,20 @@ fn health_checks_are_shown_updated_and_removed() {
     let listed = host.cli("service ls --format {{.Name}}").ok();
     assert_eq!(listed, "web", "a rejected service was created");
 }
+
+#[test]
+fn unhealthy_task_keeps_its_checks_and_its_successor_waits_as_ready() {
+    let lab = Lab::cluster("health-ended", 1, 0);
+    let host = lab.host(1);
+    let flags = "--health-cmd false --health-interval 100ms --restart-delay 1h --init";
+    host.cli(&format!("service create -d --name web {flags} {} sleep 1000", lab.image())).ok();
+    eventually("the successor waits", PATIENCE, || {
+        host.cli("service ps --format {{.DesiredState}} web").is("Ready\nShutdown")
+    });
+    let state = eventually("the container has ended", PATIENCE, || {
+        let state = host.weft(&["inspect", &host.cli("ps -aq").ok()]).json()[0]["State"].take();
+        if state["Running"] == false { Ok(state) } else { Err(state.to_string()) }
+    });
+    assert_eq!(state["Health"]["Status"], "unhealthy");
+    assert_eq!(state["Health"]["Log"][0]["ExitCode"], 1);
+}

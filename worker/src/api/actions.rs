@@ -7,6 +7,7 @@ use tokio::{
     task::JoinSet,
 };
 use tonic::{Code, Status, Streaming};
+use weft_model::object::HealthState;
 use weft_model::{command::Force, object::Holder, spec::STOP_GRACE};
 use weft_proto::{
     convert::status::hinted,
@@ -16,6 +17,7 @@ use weft_worker_runtime::{Error, ExecConfig, Found, Phase};
 
 use super::exec::{self, Answers, signal};
 use super::{Sources, describe, own, refusal};
+use crate::containers::health::Health;
 use crate::network::desired::AssignmentIndex;
 
 /// Maximum number of concurrent `exec` commands.
@@ -55,7 +57,7 @@ impl Actions {
         background.spawn(work);
     }
 
-    /// Describes a task's container, with its health while it runs.
+    /// Describes a task's container, with its health while it runs or if that has ended it.
     pub fn describe(&self, found: &Found, indexed: &AssignmentIndex<'_>) -> v1::Container {
         let default_ip = self.sources.local.as_ref().and_then(|local| local.defaults.ip);
         let mut shown = describe::container(found, indexed, &self.state_dir, default_ip);
@@ -64,6 +66,11 @@ impl Actions {
         }
         let task = found.id.as_str().parse().ok();
         let health = task.and_then(|task| self.sources.health.of(task));
+        // The checks are lost when the daemon restarts.
+        let has_failed =
+            task.and_then(|id| indexed.tasks.get(&id)).is_some_and(|it| it.status.unhealthy);
+        let health =
+            health.or_else(|| has_failed.then(|| Health::unprobed(HealthState::Unhealthy)));
         shown.health = health.as_ref().map(own::health);
         shown
     }

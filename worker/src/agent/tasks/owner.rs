@@ -63,6 +63,7 @@ pub(super) async fn run(
     if wanted.wait_for(Option::is_none).await.is_ok() {
         driver.remove().await;
         driver.remove_volumes(None, volumes).await;
+        driver.context.health.forget(id);
         reports.forget(id);
     }
 }
@@ -199,7 +200,10 @@ impl TaskOwner<'_> {
     /// Reports the container's end, releases its networks, and reports the release.
     async fn end(mut self, end: TaskOutcome) {
         let context = &self.driver.context;
-        context.health.forget(self.task.id);
+        // The last checks tell why it was stopped.
+        if !end.unhealthy {
+            context.health.forget(self.task.id);
+        }
         let mut ended = task_report(self.task.id, end.state, end.message);
         ended.error = end.error;
         ended.unhealthy = end.unhealthy;

@@ -2,7 +2,7 @@
 
 use crate::containers::health::Probe;
 
-/// Maximum characters of the last check's output; `weft inspect` shows the rest while it runs.
+/// Maximum characters of the last check's output; `weft inspect` shows the rest.
 const SAID_MAX: usize = 160;
 
 /// Returns, for example, `task: unhealthy container (exit code 1): wget: connection refused`.
