@@ -138,8 +138,9 @@ impl ClusterService for ClusterApi {
         let request = request.into_inner();
         let force = request.force;
         let left = async {
-            run_to_completion(async move { lifecycle::leave(&node, force).await }).await?;
-            Ok(LeaveResponse {})
+            let warnings =
+                run_to_completion(async move { lifecycle::leave(&node, force).await }).await?;
+            Ok(LeaveResponse { warnings })
         };
         self.retries.once(&request.request_id, &request, left).await.map(Response::new)
     }

@@ -48,6 +48,7 @@ mod serve;
 #[doc(hidden)]
 pub mod settings;
 mod socket;
+mod vote;
 
 use std::{ffi::CString, sync::Arc};
 

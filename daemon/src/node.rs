@@ -91,9 +91,10 @@ impl Joined {
         let _ = self.listening.callbacks.send((pipe, manager)).await;
     }
 
-    /// Stops reporting the Raft store to the managers.
-    pub fn withdraw_store(&self) {
-        self.incarnation.send_replace(None);
+    /// Reports the Raft store of `manager` to the managers, or none.
+    pub fn report_store(&self, manager: Option<&Manager>) {
+        let next = manager.map(Manager::raft_incarnation);
+        self.incarnation.send_if_modified(|shown| std::mem::replace(shown, next.clone()) != next);
     }
 
     /// Closes connections authenticated with certificates of a replaced root.
@@ -138,15 +139,10 @@ impl Node {
 
     /// Sets or clears the manager for the services and the session.
     pub(super) fn set_manager(&self, manager: Option<Manager>) {
-        let incarnation = manager.as_ref().map(Manager::raft_incarnation);
         self.slot.store(manager.clone().map(Arc::new));
-        self.managers.send_replace(manager);
+        self.managers.send_replace(manager.clone());
         if let Some(joined) = self.joined() {
-            joined.incarnation.send_if_modified(|present| {
-                let changed = *present != incarnation;
-                *present = incarnation;
-                changed
-            });
+            joined.report_store(manager.as_ref());
         }
     }
 

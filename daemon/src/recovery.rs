@@ -98,6 +98,8 @@ pub(super) async fn force_new_cluster(node: &Arc<Node>) -> Result<InitResponse, 
     };
     let state = manager.view();
     node.set_manager(Some(manager));
+    // A manager that was being demoted knows only the others.
+    node.worker().follow(vec![member.announced().address]);
     tracing::info!(cluster = %member.cluster, "this node is now the only manager of the cluster");
     answer(&member, &state)
 }

@@ -156,6 +156,12 @@ fn accept(
     let identity =
         Identity::from_pem(&response.certificate, &key.pem(), &response.root_certificate)
             .context("the new certificate is invalid")?;
+    let may_vote =
+        node.manager().is_some() && joined.identity.subject().is_valid_at(SystemTime::now());
+    anyhow::ensure!(
+        !may_vote || identity.subject().role == weft_identity::Role::Manager,
+        "this node needs the certificate of a manager until its vote is removed"
+    );
     save(node.membership(), &joined.identity, identity)
 }
 

@@ -10,12 +10,11 @@ use weft_model::spec::Role;
 use super::{
     node::{Joined, Node},
     renewal,
+    vote::{self, Vote},
 };
 
 /// Pause after a failed role change.
 const RETRY: Duration = Duration::from_secs(1);
-/// Maximum time to wait for the removal of a demoted manager from Raft before closing its store.
-const REMOVAL_DEADLINE: Duration = Duration::from_secs(3);
 
 /// Applies the role assigned by the cluster, while the node is a member.
 pub async fn run(node: Weak<Node>) {
@@ -36,9 +35,10 @@ pub async fn run(node: Weak<Node>) {
         let superseded = strong.manager().is_some_and(|manager| manager.is_superseded());
         let in_session = session_status.borrow().manager.is_some();
         let wanted = if superseded && in_session { Some(Role::Worker) } else { wanted };
-        let done = match wanted {
-            Some(role) if role != joined.member().role => change(&strong, &joined, role).await,
-            Some(_) | None => Ok(()),
+        let done = match wanted.filter(|role| *role != joined.member().role) {
+            Some(Role::Manager) => promote(&strong, &joined).await,
+            Some(Role::Worker) => demote(&strong, &joined).await,
+            None => Ok(()),
         };
         drop(strong);
         match done {
@@ -58,53 +58,47 @@ pub async fn run(node: Weak<Node>) {
     }
 }
 
-async fn change(node: &Arc<Node>, joined: &Arc<Joined>, role: Role) -> anyhow::Result<()> {
+async fn promote(node: &Arc<Node>, joined: &Arc<Joined>) -> anyhow::Result<()> {
     let _changing = node.changing.lock().await;
-    match role {
-        Role::Manager => {
-            // A manager's certificate and store are encrypted from the start.
-            let keys = node.membership().data_keys();
-            if !keys.encrypts() {
-                node.membership().set_data_keys(keys.rotated(None, 0))?;
-            }
-            renewal::renew(node, joined).await?;
-            anyhow::ensure!(
-                joined.identity.subject().role == weft_identity::Role::Manager,
-                "the managers have issued the certificate of a worker"
-            );
-            // A store from a previous promotion contains votes of another Raft node ID.
-            node.membership().erase_raft()?;
-            let manager = node.open_manager(&joined.member(), &joined.identity).await?;
-            node.update_member(joined, |member| member.role = Role::Manager)?;
-            node.set_manager(Some(manager));
-            tracing::info!("this node is now a manager");
-        }
-        Role::Worker => {
-            if let Some(manager) = node.manager() {
-                // If the node is promoted during the wait, the leader must not add this store
-                // again: it would reject the next one as wiped.
-                joined.withdraw_store();
-                let number = joined.member().number;
-                let mut watch = manager.store().watch();
-                let removed = async {
-                    while manager.store().voters().iter().any(|voter| voter.number == number) {
-                        if watch.changed().await.is_err() {
-                            return;
-                        }
-                    }
-                };
-                if !manager.is_superseded() {
-                    // The other managers can continue without this one.
-                    let _ = tokio::time::timeout(REMOVAL_DEADLINE, removed).await;
-                }
-                node.set_manager(None);
-                manager.shutdown().await;
-            }
-            node.update_member(joined, |member| member.role = Role::Worker)?;
-            node.membership().erase_raft()?;
-            renewal::renew(node, joined).await?;
-            tracing::info!("this node is now a worker");
-        }
+    // A manager's certificate and store are encrypted from the start.
+    let keys = node.membership().data_keys();
+    if !keys.encrypts() {
+        node.membership().set_data_keys(keys.rotated(None, 0))?;
     }
+    renewal::renew(node, joined).await?;
+    anyhow::ensure!(
+        joined.identity.subject().role == weft_identity::Role::Manager,
+        "the managers have issued the certificate of a worker"
+    );
+    // A store from a previous promotion contains votes of another Raft node ID.
+    node.membership().erase_raft()?;
+    let manager = node.open_manager(&joined.member(), &joined.identity).await?;
+    node.update_member(joined, |member| member.role = Role::Manager)?;
+    node.set_manager(Some(manager));
+    tracing::info!("this node is now a manager");
+    Ok(())
+}
+
+async fn demote(node: &Arc<Node>, joined: &Arc<Joined>) -> anyhow::Result<()> {
+    let group = || node.manager().map(|manager| manager.store().group());
+    let asked_in = group();
+    // If the node is promoted during the wait, the leader must not add this store again: it would
+    // reject the next one as wiped.
+    joined.report_store(None);
+    // The user can leave or recover the cluster during the wait.
+    let vote = vote::outcome(node, joined).await;
+    let _changing = node.changing.lock().await;
+    if vote == Vote::Kept || group() != asked_in {
+        joined.report_store(node.manager().as_deref());
+        anyhow::bail!("it became a manager again before it lost its vote");
+    }
+    if let Some(manager) = node.manager() {
+        node.set_manager(None);
+        manager.shutdown().await;
+    }
+    node.update_member(joined, |member| member.role = Role::Worker)?;
+    node.membership().erase_raft()?;
+    renewal::renew(node, joined).await?;
+    tracing::info!("this node is now a worker");
     Ok(())
 }

@@ -31,6 +31,11 @@ pub(crate) fn single_manager_commands(
     let set =
         |id, state, message: &str| Command::SetNodeState { id, state, message: message.to_owned() };
     let mut commands = vec![set(own, NodeState::Unknown, "recovering the cluster")];
+    // The other managers may have been lost during the demotion of this one.
+    if let Some(node) = state.node(own).filter(|node| node.spec.role == Role::Worker) {
+        let spec = NodeSpec { role: Role::Manager, ..node.spec.clone() };
+        commands.push(Command::UpdateNode { id: own, expect: None, spec });
+    }
     // Demotions come last: one is refused while most of the other managers count as unreachable.
     let mut demotions = Vec::new();
     for node in state.nodes().filter(|node| node.id != own) {
@@ -123,5 +128,10 @@ mod tests {
         apply(&|state| single_manager_commands(state, node_id(2), node(2).description.address));
         let managers = state.manager_nodes();
         assert_eq!(managers.map(|node| node.id).collect::<Vec<_>>(), [node_id(2)]);
+
+        let commands = single_manager_commands(&state, node_id(1), node(1).description.address);
+        state.apply(2, &Proposal { request: None, now, commands }).into_result().unwrap();
+        let managers = Vec::from_iter(state.manager_nodes().map(|node| node.id));
+        assert_eq!(managers, [node_id(1)], "a demoted manager can recover the cluster");
     }
 }

@@ -108,7 +108,7 @@ async fn leave(connection: &Connection, context: &mut Context<'_>) -> Result<boo
         }
     };
     match client.cluster().leave(v1::LeaveRequest { force: true, ..Default::default() }).await {
-        Ok(_) => Ok(true),
+        Ok(left) => Ok(left.into_inner().warnings.is_empty()),
         Err(status) => {
             CliError::from(client.refused("cluster leave", &status)).report(context.err);
             Ok(false)

@@ -39,7 +39,8 @@ pub async fn run(client: &Client, command: ClusterCommand, context: &mut Context
         ClusterCommand::Leave(args) => {
             // Not retried: after leaving, the daemon answers differently.
             let request = v1::LeaveRequest { force: args.force, request_id: request_id() };
-            once!(client, "cluster leave", cluster.leave(request))?;
+            let answer = once!(client, "cluster leave", cluster.leave(request))?;
+            print_notices(&answer.warnings, context)?;
             context.line("Node left the cluster.")
         }
         ClusterCommand::Inspect(args) => {

@@ -281,12 +281,41 @@ async fn change_role(
                 (false, true) => format!("Node {name} {done}"),
                 (false, false) => format!("Manager {name} {done}"),
             };
+            if !promoted {
+                wait_for_removal(client, &what(command, name), &node.id).await?;
+            }
             if promoted && !wait_for_vote(client, command, name).await? {
                 return Ok(format!("{said}; it will become a voter once it connects."));
             }
             Ok(format!("{said}."))
         })
         .await
+}
+
+/// Waits until a demoted manager has lost its vote, so that its host may be switched off.
+async fn wait_for_removal(client: &Client, what: &str, id: &str) -> Result {
+    let removed = async {
+        loop {
+            match client.nodes().get(v1::GetNodeRequest { node: id.to_owned() }).await {
+                Ok(answer) if !answer.get_ref().in_raft() => return,
+                // The node was removed, or the client has called the node itself, now a worker.
+                Err(status)
+                    if matches!(
+                        status.code(),
+                        tonic::Code::NotFound | tonic::Code::FailedPrecondition
+                    ) =>
+                {
+                    return;
+                }
+                Ok(_) | Err(_) => tokio::time::sleep(VOTE_POLL).await,
+            }
+        }
+    };
+    tokio::time::timeout(VOTE_WAIT, removed).await.map_err(|_| {
+        let why = format!("the node is demoted, but may still have its vote after {VOTE_WAIT:?}");
+        CliError::refused(what, why)
+            .or_hint("keep its daemon running, and start the managers that weft doctor names")
+    })
 }
 
 /// Waits until a manager is a voter. Returns false if it is not connected, and fails if it is

@@ -5,6 +5,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tonic::{Code, Status};
 use weft_identity::HostPort;
 use weft_manager::manager::Manager;
+use weft_model::spec::Role;
 use weft_proto::{
     convert::status::{hinted, locked_with_hint},
     v1::{
@@ -15,41 +16,38 @@ use weft_proto::{
 
 use super::disk_error;
 use crate::{
-    membership::Member,
     node::{Joined, Node},
     refusal::not_a_member,
+    vote::{self, Vote},
 };
 
 /// Maximum time to wait for the other managers to remove this one from Raft.
 const DEMOTION_DEADLINE: Duration = Duration::from_secs(15);
+/// Pause after a demotion that has failed.
+const RETRY: Duration = Duration::from_millis(500);
+const VOTE_LEFT: &str = "the other managers have not confirmed the removal of this one; on one of them: \
+    weft node rm --force NODE, or if they have lost their quorum: weft cluster init --force-new-cluster";
 /// Timeout for notifying the managers about leaving; the node leaves without them.
 const NOTIFY_DEADLINE: Duration = Duration::from_secs(5);
 
-/// Leaves the cluster and removes all its data from this machine.
-pub async fn leave(node: &Arc<Node>, force: bool) -> Result<(), Status> {
+/// Leaves the cluster and removes all its data from this machine. Returns warnings.
+pub async fn leave(node: &Arc<Node>, force: bool) -> Result<Vec<String>, Status> {
     let _changing = node.changing.lock().await;
-    let Some(joined) = node.joined() else { return leave_locked(node, force).await };
+    let Some(joined) = node.joined() else {
+        return leave_locked(node, force).await.map(|()| Vec::new());
+    };
     let is_copy = node.worker().session_status().borrow().copy;
-    if let Some(manager) = node.manager() {
-        let managers = manager.view();
-        let count = managers.manager_nodes().count();
-        if !force {
-            let (what, hint) = if count > 1 {
-                (
-                    "this node is a manager",
-                    "weft node demote self first, or weft cluster leave --force",
-                )
-            } else {
-                (
-                    "this node is the last manager: leaving deletes the cluster and its state",
-                    "weft cluster leave --force",
-                )
-            };
-            return Err(hinted(Code::FailedPrecondition, what, Some(hint)));
+    let mut warnings = Vec::new();
+    match node.manager() {
+        Some(manager) if !force => check_demoted(node, &joined, &manager).await?,
+        Some(manager) if !is_copy => {
+            let removed = step_down(node, &joined, &manager);
+            if tokio::time::timeout(DEMOTION_DEADLINE, removed).await.is_err() {
+                tracing::warn!("leaving the cluster while this manager may still be a Raft voter");
+                warnings.push(VOTE_LEFT.to_owned());
+            }
         }
-        if count > 1 && !is_copy {
-            step_down(node, &manager, &joined.member()).await;
-        }
+        Some(_) | None => {}
     }
     let managers = node.known_managers();
     node.exit().await;
@@ -58,7 +56,8 @@ pub async fn leave(node: &Arc<Node>, force: bool) -> Result<(), Status> {
     if !is_copy {
         notify_leave(&joined, managers, force).await;
     }
-    node.membership().erase().map_err(disk_error)
+    node.membership().erase().map_err(disk_error)?;
+    Ok(warnings)
 }
 
 /// Removes the cluster data of a locked manager. Without its certificate, it cannot notify the
@@ -77,34 +76,53 @@ async fn leave_locked(node: &Arc<Node>, force: bool) -> Result<(), Status> {
     Ok(())
 }
 
-/// Asks the other managers to remove this one from Raft and waits for it. Fails without a quorum,
-/// but then the user has forced the leave.
-async fn step_down(node: &Arc<Node>, manager: &Manager, member: &Member) {
-    let channel = weft_identity::unix_channel(&node.settings().socket());
+fn has_other_managers(manager: &Manager) -> bool {
+    manager.view().manager_nodes().any(|other| other.id != manager.node())
+}
+
+/// Refuses unless this manager was demoted a moment ago, and has lost its vote.
+async fn check_demoted(node: &Node, joined: &Joined, manager: &Manager) -> Result<(), Status> {
+    let is_demoted = node.worker().session_status().borrow().role == Some(Role::Worker)
+        || manager.view().node(manager.node()).is_some_and(|own| own.spec.role == Role::Worker);
+    let (what, hint) = if is_demoted {
+        let outcome = tokio::time::timeout(DEMOTION_DEADLINE, vote::outcome(node, joined));
+        if outcome.await == Ok(Vote::Removed) {
+            return Ok(());
+        }
+        (
+            "this node was demoted, but still has its vote",
+            "start the managers that weft doctor names, and try again",
+        )
+    } else if has_other_managers(manager) {
+        ("this node is a manager", "weft node demote self first, or weft cluster leave --force")
+    } else {
+        (
+            "this node is the last manager: leaving deletes the cluster and its state",
+            "weft cluster leave --force",
+        )
+    };
+    Err(hinted(Code::FailedPrecondition, what, Some(hint)))
+}
+
+/// Asks the other managers to remove this one from Raft, until they have, or none is left.
+async fn step_down(node: &Node, joined: &Joined, manager: &Manager) {
+    let mut client = NodeServiceClient::new(weft_identity::unix_channel(&node.settings().socket()));
     let demote = UpdateNodeRequest {
-        node: member.node.to_string(),
+        node: manager.node().to_string(),
         role: Some(v1::Role::Worker.into()),
-        request_id: format!("leave-{:032x}", rand::random::<u128>()),
         ..UpdateNodeRequest::default()
     };
-    let mut watch = manager.store().watch();
-    let out = async {
-        if let Err(status) = NodeServiceClient::new(channel).update(demote).await {
+    while has_other_managers(manager) {
+        if let Err(status) = client.update(demote.clone()).await {
             tracing::warn!(
                 error = status.message(),
                 "failed to demote this manager before leaving"
             );
+        }
+        if vote::outcome(node, joined).await == Vote::Removed {
             return;
         }
-        let number = member.number;
-        while manager.store().voters().iter().any(|voter| voter.number == number) {
-            if watch.changed().await.is_err() {
-                return;
-            }
-        }
-    };
-    if tokio::time::timeout(DEMOTION_DEADLINE, out).await.is_err() {
-        tracing::warn!("leaving the cluster while this manager is still a Raft voter");
+        tokio::time::sleep(RETRY).await;
     }
 }
 

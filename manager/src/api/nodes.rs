@@ -54,8 +54,7 @@ impl NodeService for Api {
         let asked = origin_of(&request)?.asked;
         let state = manager.current().await?;
         let node = resolve::node(&state, &request.get_ref().node, asked)?;
-        let node = Some(in_detail(&manager, &state, &node));
-        Ok(Response::new(GetNodeResponse { node }))
+        Ok(Response::new(inspected(&manager, &state, &node)))
     }
 
     async fn update(&self, request: Request<UpdateNodeRequest>) -> Answer<UpdateNodeResponse> {
@@ -113,9 +112,16 @@ impl NodeService for Api {
         if force == Force::Yes {
             demote_absent(&manager, &node, asked).await?;
         }
+        if let Ok(found) = resolve::node(&manager.view(), &node, asked) {
+            votes::wait_for_removal(&manager, &found).await;
+        }
         let choice = |state: &State, _: &mut dyn IdSource| {
             let id = match resolve::node(state, &node, asked) {
-                Ok(found) => found.id,
+                Ok(found) => {
+                    let checked = votes::check_removal(&found, &manager.store().status());
+                    checked.map_err(|rejected| refused(&rejected))?;
+                    found.id
+                }
                 // A node that was already removed may still hold addresses.
                 Err(status) if force == Force::Yes => {
                     resolve::removed_node(state, &node).map_err(|_| status)?.id
@@ -216,7 +222,7 @@ pub(super) fn shown(state: &State, node: &Node, status: &StoreStatus) -> v1::Nod
 
 /// Like [`shown`], with the names of the nodes that its key rotation waits for, which only the
 /// leader knows.
-pub(super) fn in_detail(manager: &Manager, state: &State, node: &Node) -> v1::Node {
+fn in_detail(manager: &Manager, state: &State, node: &Node) -> v1::Node {
     let mut wire = shown(state, node, &manager.store().status());
     if let Some(tunnel) = &mut wire.tunnel {
         let waiting = keys::waits_for(state, &manager.core.sessions.all_applied(), node);
@@ -224,6 +230,11 @@ pub(super) fn in_detail(manager: &Manager, state: &State, node: &Node) -> v1::No
         tunnel.waiting_for = names.map(|node| node.description.hostname.clone()).collect();
     }
     wire
+}
+
+pub(super) fn inspected(manager: &Manager, state: &State, node: &Node) -> GetNodeResponse {
+    let in_raft = Some(votes::in_raft(node, &manager.store().status()));
+    GetNodeResponse { node: Some(in_detail(manager, state, node)), in_raft }
 }
 
 fn as_manager(node: &Node, status: &StoreStatus) -> ManagerStatus {

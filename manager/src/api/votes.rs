@@ -27,6 +27,35 @@ pub(super) fn is_voter(node: &Node, status: &Status) -> bool {
     store.is_some() && store == node.raft_incarnation
 }
 
+/// Returns whether a node may still count in Raft: it is a member, or was one before a change that
+/// is not committed yet.
+pub(super) fn in_raft(node: &Node, status: &Status) -> bool {
+    !status.settled || status.has_member(node.number)
+}
+
+/// Checks that a node has no vote left from its time as a manager. Without its entry in the state,
+/// the other managers would refuse its Raft messages.
+pub(super) fn check_removal(node: &Node, status: &Status) -> Result<(), Rejected> {
+    if node.spec.role == Role::Manager || seat(node, status).is_none() {
+        return Ok(());
+    }
+    Err(Rejected::Forbidden {
+        what: format!("node {} cannot be removed", node.description.hostname),
+        why: "it was demoted, but still has its vote".to_owned(),
+        hint: "try again in a few seconds; weft doctor names managers that do not answer"
+            .to_owned(),
+    })
+}
+
+/// Gives the leader time to remove the vote of a node that was demoted a moment ago.
+pub(super) async fn wait_for_removal(manager: &Manager, node: &Node) {
+    let until = Instant::now() + CATCHING_UP;
+    let pending = || manager.is_leader() && check_removal(node, &manager.store().status()).is_err();
+    while pending() && Instant::now() < until {
+        sleep(DEMOTION_POLL).await;
+    }
+}
+
 /// Returns the voter with the number of a node, which counts towards the size of a majority.
 fn seat<'s>(node: &Node, status: &'s Status) -> Option<&'s Member> {
     status.voters.iter().find(|voter| voter.number == node.number)

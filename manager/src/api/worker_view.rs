@@ -29,7 +29,7 @@ pub(crate) async fn node(
     let state = manager.current().await?;
     check_own_node(manager, &state, node, &request.node)?;
     let own = resolve::node(&state, "self", Some(node))?;
-    Ok(GetNodeResponse { node: Some(nodes::in_detail(manager, &state, &own)) })
+    Ok(nodes::inspected(manager, &state, &own))
 }
 
 /// Returns the node's own tasks.

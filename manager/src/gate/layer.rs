@@ -203,7 +203,11 @@ impl AuthorizationLayer {
             (CallTarget::Manager | CallTarget::Node, Some(manager)) => {
                 match self.by_state(rule, &sender, manager) {
                     // The state of the past may not have the leader that sends the rest of the log.
-                    Err(_) if rule.path == super::rules::RAFT_CALL && is_replaying(manager) => {
+                    // A demoted manager may be needed for the majority that removes its vote.
+                    Err(_)
+                        if rule.path == super::rules::RAFT_CALL
+                            && (is_replaying(manager) || has_vote(manager, &sender)) =>
+                    {
                         self.by_certificate(rule, &sender, Some(manager))
                     }
                     judged => judged,
@@ -467,6 +471,13 @@ fn sender_of(request: &mut Request<Body>, manager: Option<&Manager>) -> Result<S
     let asked = manager.map(Manager::node);
     let origin = Origin { credential, source, asked, detour: false };
     Ok(Sender { origin, forwarder: None })
+}
+
+/// Returns whether the sender is a voter in this manager's log, whatever its role in the state.
+fn has_vote(manager: &Manager, sender: &Sender) -> bool {
+    let state = manager.view();
+    let node = sender.origin.credential.manager().and_then(|id| state.node(id));
+    node.is_some_and(|node| manager.store().voters().iter().any(|it| it.number == node.number))
 }
 
 /// Returns whether a new store has yet to receive the entry that added it.

@@ -168,12 +168,16 @@ impl<M: Machine> Store<M> {
         };
         let joint = metrics.membership_config.membership().get_joint_config().len() > 1;
         let committed = index(metrics.local_committed);
+        // The members come from the same metrics as `settled`, which describes them.
+        let voter_ids: BTreeSet<u64> = metrics.membership_config.voter_ids().collect();
+        let (voters, learners) = members_of(&metrics.membership_config)
+            .partition(|member| voter_ids.contains(&member.number));
         Status {
             number: config.number,
             boot: context.boot,
             leadership: self.node.signals.leadership.borrow().clone(),
-            voters: self.voters(),
-            learners: self.learners(),
+            voters,
+            learners,
             joint,
             settled: !joint && committed >= index(*metrics.membership_config.log_id()),
             last_log,
@@ -195,12 +199,7 @@ impl<M: Machine> Store<M> {
     }
 
     fn members(&self) -> Vec<Member> {
-        let member = |(number, record): (&u64, &NodeRecord)| Member {
-            number: *number,
-            address: record.address.clone(),
-            incarnation: record.incarnation,
-        };
-        self.membership().nodes().map(member).collect()
+        members_of(&self.membership()).collect()
     }
 
     fn check_other_voters(&self, number: u64) -> Result<(), MemberError> {
@@ -228,6 +227,14 @@ impl<M: Machine> Store<M> {
         let changed = changed.map_err(too_late)?;
         changed.map(drop).map_err(|error| errors::member(error, &self.lead(), waited))
     }
+}
+
+fn members_of(membership: &StoredMembership) -> impl Iterator<Item = Member> {
+    membership.nodes().map(|(number, record)| Member {
+        number: *number,
+        address: record.address.clone(),
+        incarnation: record.incarnation,
+    })
 }
 
 fn too_late(waited: Duration) -> MemberError {

@@ -61,6 +61,11 @@ pub struct Proposals {
 }
 
 impl Status {
+    /// Returns whether a manager is a voter or a learner in the last membership of this log.
+    pub fn has_member(&self, number: u64) -> bool {
+        self.voters.iter().chain(&self.learners).any(|member| member.number == number)
+    }
+
     /// Returns the voters that do not answer this manager, if there is no majority without them.
     pub fn missing(&self) -> Vec<&Member> {
         let there =

@@ -214,3 +214,40 @@ fn nodes_join_during_a_crash_of_the_leader() {
         if once { Ok(()) } else { Err(list) }
     });
 }
+
+#[test]
+fn one_of_two_managers_keeps_its_vote_until_the_other_has_removed_it() {
+    let lab = Lab::cluster("demote-stall", 2, 0);
+    let first = eventually("there is a leader", PATIENCE, || lab.leader(1));
+    let (demoted, other) = (lab.host(first), lab.host(3 - first));
+    let log = || std::fs::read_to_string(demoted.log()).expect("the log can be read");
+    let (before, began) = (log().len(), Instant::now());
+    let argv = demoted.weft_argv(&["node", "demote", "self"]);
+    let mut command = demoted.command(&Vec::from_iter(argv.iter().map(String::as_str)));
+    let mut demotion = command.spawn().expect("weft starts");
+    // The new leader removes the vote within milliseconds.
+    while !log()[before..].contains("no longer the leader") && began.elapsed() < PATIENCE {
+        thread::yield_now();
+    }
+    other.freeze(true);
+    thread::sleep(Duration::from_secs(5));
+    other.freeze(false);
+    assert!(demotion.wait().expect("a child process").success());
+    other.cli("network create -d overlay alone").ok();
+
+    // A manager that leaves by force outlasts a stall, too.
+    other.weft(&["node", "promote", &demoted.name()]).ok();
+    other.freeze(true);
+    eventually("the quorum is lost", PATIENCE, || {
+        demoted.cli("info --format {{.Raft.Leader}}").is("")
+    });
+    let (before, argv) = (log().len(), demoted.weft_argv(&["cluster", "leave", "--force"]));
+    let mut command = demoted.command(&Vec::from_iter(argv.iter().map(String::as_str)));
+    let mut leave = command.spawn().expect("weft starts");
+    eventually("the first attempt fails", PATIENCE, || {
+        log()[before..].contains("failed to demote").then_some(()).ok_or_else(String::new)
+    });
+    other.freeze(false);
+    assert!(leave.wait().expect("a child process").success());
+    other.cli("network create -d overlay again").ok();
+}

@@ -341,7 +341,7 @@ serve!(NodeService, fake, {
         let name = request.node;
         let state = fake.state();
         let node = state.nodes.iter().find(|node| node.hostname == name || node.id == name);
-        GetNodeResponse { node: Some(found(node, "node", &name)?.clone()) }
+        GetNodeResponse { node: Some(found(node, "node", &name)?.clone()), in_raft: None }
     }
     fn update(request: UpdateNodeRequest) -> UpdateNodeResponse {
         let mut state = fake.write(&request.request_id)?;
