@@ -34,6 +34,8 @@ const FILE: &str = "member.json";
 const COPY: &str = "member.copy";
 const IDENTITY: &str = "identity";
 const RAFT: &str = "raft";
+/// Name of the membership file while a node that has left deletes its other files.
+const LEFT: &str = "member.left";
 
 /// Membership information stored on this node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -310,16 +312,29 @@ impl MembershipStore {
     pub fn erase(&self) -> anyhow::Result<()> {
         // After a crash between the two steps, the node is still a member.
         ignore_missing(fs::remove_file(self.state_dir.join(COPY)))?;
-        ignore_missing(fs::remove_file(self.state_dir.join(FILE)))?;
+        ignore_missing(fs::rename(self.state_dir.join(FILE), self.state_dir.join(LEFT)))?;
         File::open(&self.state_dir)?.sync_all()?;
         self.clear()
     }
 
-    /// Removes leftovers of an interrupted join or leave from a node that is not a member.
+    /// Removes leftovers of an interrupted join or leave. A Raft store stays unless the node has
+    /// left: its membership may only have been moved away.
+    pub fn clear_leftovers(&self) -> anyhow::Result<()> {
+        if self.raft().exists() && !self.state_dir.join(LEFT).exists() {
+            tracing::warn!(
+                "{FILE} is missing; the Raft store is kept until this node enters a cluster"
+            );
+            return Ok(());
+        }
+        self.clear()
+    }
+
+    /// Removes all files of a cluster from a node that is not a member.
     pub fn clear(&self) -> anyhow::Result<()> {
         ignore_missing(fs::remove_file(self.state_dir.join(COPY)))?;
         self.erase_raft()?;
         ignore_missing(fs::remove_dir_all(self.identity()))?;
+        ignore_missing(fs::remove_file(self.state_dir.join(LEFT)))?;
         self.lock();
         Ok(())
     }
@@ -338,5 +353,22 @@ fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
     match result {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         Ok(()) | Err(_) => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn store_without_a_membership_is_removed_only_if_the_node_has_left() {
+        let state = tempfile::tempdir().unwrap();
+        let membership = MembershipStore::new(state.path());
+        fs::create_dir(membership.raft()).unwrap();
+        membership.clear_leftovers().unwrap();
+        assert!(membership.raft().exists());
+        fs::write(state.path().join(LEFT), "").unwrap();
+        membership.clear_leftovers().unwrap();
+        assert_eq!(fs::read_dir(state.path()).unwrap().count(), 0);
     }
 }

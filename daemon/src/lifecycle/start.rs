@@ -43,7 +43,9 @@ pub async fn start(
             node.set_locked(true);
         }
         None => {
-            node.membership().clear().context("failed to remove leftover cluster state")?;
+            node.membership()
+                .clear_leftovers()
+                .context("failed to remove leftover cluster state")?;
             node.worker().leave_leftovers().await;
         }
     }
