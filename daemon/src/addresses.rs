@@ -52,11 +52,15 @@ fn check_family(advertised: SocketAddr, listen: SocketAddr) -> Result<(), Status
     ))
 }
 
-/// Records how an address was chosen.
-fn source(by_user: bool, address: IpAddr) -> AddressSource {
+/// Records how an address was chosen. `given` is the user's text, if that has named it.
+fn source(given: Option<&str>, address: IpAddr) -> AddressSource {
     let addresses = facts::addresses().unwrap_or_default();
-    let link = addresses.into_iter().find(|(_, own)| *own == address).map(|(link, _)| link);
-    AddressSource { link: link.unwrap_or_default(), by_user }
+    let link = addresses.iter().find(|(_, own)| *own == address).map(|(link, _)| link.clone());
+    let link = link.unwrap_or_default();
+    let by_value = given.is_some_and(|text| !text.starts_with(&link));
+    let others = addresses.iter().filter(|(on, ip)| by_value && *on == link && *ip != address);
+    let passed_over = others.map(|(_, ip)| *ip).collect();
+    AddressSource { link, by_user: given.is_some(), original: Some(address), passed_over }
 }
 
 /// Reads `--listen-addr` of `cluster init`, `join` and `restore`, `IP|IFACE[:PORT]`. Returns `None`

@@ -109,7 +109,7 @@ impl ClusterService for ClusterApi {
         let (asked, request) = (request.get_ref().clone(), request.into_inner());
         let made = run_to_completion(async move {
             if request.force_new_cluster {
-                recovery::force_new_cluster(&node).await
+                recovery::force_new_cluster(&node, &request).await
             } else {
                 let init = lifecycle::init(&node, request.clone());
                 let (made, warnings) =

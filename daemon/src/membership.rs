@@ -116,6 +116,12 @@ pub struct AddressSource {
     pub link: String,
     /// Whether the user specified the address or the interface.
     pub by_user: bool,
+    /// The address itself, to which the node returns. Releases before 0.4.0 did not save it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub original: Option<IpAddr>,
+    /// Addresses that the interface had beside the one that the user specified.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub passed_over: Vec<IpAddr>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,5 +1,5 @@
 //! Announces a new address when the host has lost the advertised one, for example after a new DHCP
-//! lease.
+//! lease, and the original one when it is back.
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::join_all;
 use tonic::Code;
 use weft_identity::{HostPort, member_channel};
 use weft_worker::host::facts::{self, FactError};
@@ -15,6 +16,7 @@ use super::{
     addresses,
     membership::{AddressSource, Member},
     node::{Joined, Node},
+    public,
 };
 
 /// Interval between checks of the host's addresses.
@@ -39,23 +41,21 @@ impl Host {
         Ok(Self { addresses: present, towards })
     }
 
-    /// Returns the address to use: the current one while the host has it, otherwise another one on
-    /// the same interface, or `None` if there is none yet. An interface chosen by the user is only
-    /// abandoned when it no longer exists.
-    fn next(&self, current: IpAddr, chosen: &AddressSource, link_exists: bool) -> Option<IpAddr> {
-        if current.is_loopback() || self.addresses.iter().any(|(_, address)| *address == current) {
-            return Some(current);
-        }
-        let same_family = |ip: &IpAddr| ip.is_ipv4() == current.is_ipv4();
+    /// Returns the address to use, or `None` if there is none yet. An interface that the user has
+    /// chosen is never left: it may be a VPN, which encrypts the traffic and comes back.
+    fn next(&self, current: IpAddr, chosen: &AddressSource) -> Option<IpAddr> {
+        let has = |ip: &IpAddr| ip.is_loopback() || self.addresses.iter().any(|(_, own)| own == ip);
+        let suits =
+            |ip: &IpAddr| ip.is_ipv4() == current.is_ipv4() && !chosen.passed_over.contains(ip);
         let on_link = self.addresses.iter().filter(|(link, _)| *link == chosen.link);
-        let on_link: Vec<IpAddr> = on_link.map(|(_, ip)| *ip).filter(same_family).collect();
-        let towards = self.towards.filter(same_family);
-        if let Some(address) =
-            towards.filter(|ip| on_link.contains(ip)).or(on_link.first().copied())
-        {
-            return Some(address);
+        let on_link: Vec<IpAddr> = on_link.map(|(_, ip)| *ip).filter(suits).collect();
+        let (current, towards) = (Some(current).filter(has), self.towards.filter(suits));
+        let best = [current, towards].into_iter().flatten().find(|ip| on_link.contains(ip));
+        let (best, any) = (chosen.original.filter(has).or(best), on_link.first().copied());
+        match chosen.by_user {
+            true => best.or(any).or(current),
+            false => best.or(current).or(any).or(towards),
         }
-        towards.filter(|_| !chosen.by_user || !link_exists)
     }
 }
 
@@ -69,17 +69,15 @@ fn find_addresses(member: &Member, listen: IpAddr) -> Option<(IpAddr, IpAddr)> {
             return None;
         }
     };
-    let exists =
-        |chosen: &AddressSource| nix::net::if_::if_nametoindex(chosen.link.as_str()).is_ok();
-    let next = |current, chosen: &AddressSource| host.next(current, chosen, exists(chosen));
+    let next = |current, chosen| host.next(current, chosen).unwrap_or(current);
     let control = match listen.is_unspecified() {
-        true => next(member.address.ip(), &member.address_chosen)?,
+        true => next(member.address.ip(), &member.address_chosen),
         // The daemon does not listen on other addresses.
         false => member.address.ip(),
     };
     let follows = member.data_path == member.address.ip() && !member.data_path_chosen.by_user;
     let data_path =
-        if follows { control } else { next(member.data_path, &member.data_path_chosen)? };
+        if follows { control } else { next(member.data_path, &member.data_path_chosen) };
     Some((control, data_path))
 }
 
@@ -111,6 +109,10 @@ async fn announce(node: &Arc<Node>, joined: &Arc<Joined>, (control, data_path): 
     let address = SocketAddr::new(control, former.port());
     let (known_as, announced) =
         (member.announced().address, member.public.address.unwrap_or(address));
+    if announced != known_as && !keeps_majority(node, joined, known_as, announced).await {
+        tracing::debug!(%address, "the other managers do not reach this host's new address");
+        return;
+    }
     let kept = node.update_member(joined, |member| {
         (member.address, member.data_path) = (address, data_path);
         member.manager_moved(known_as, announced);
@@ -122,6 +124,25 @@ async fn announce(node: &Arc<Node>, joined: &Arc<Joined>, (control, data_path): 
     tracing::info!(%former, %address, %data_path, "address of this host changed; announcing the new one");
     node.worker().manager_moved(known_as, announced);
     node.refresh_description(joined).await;
+}
+
+/// Returns whether a majority of the managers reaches this node at `address`, if it is one of them.
+/// They could not take a wrong address back without its vote.
+async fn keeps_majority(
+    node: &Node,
+    joined: &Joined,
+    former: SocketAddr,
+    address: SocketAddr,
+) -> bool {
+    let Some((own, state)) = node.manager().map(|it| (it.node(), it.view())) else { return true };
+    if state.node(own).is_none_or(|own| own.description.address == address) {
+        return true;
+    }
+    let others = state.manager_nodes().filter(|other| other.id != own);
+    let others = Vec::from_iter(others.map(|other| (other.id, other.description.address)));
+    let asked =
+        join_all(others.iter().map(|other| public::reaches(joined, *other, former, address)));
+    asked.await.into_iter().filter(|reaches| *reaches).count() >= others.len().div_ceil(2)
 }
 
 /// Returns whether another machine with this node's certificate responds at the former address.
@@ -157,31 +178,39 @@ mod tests {
             towards: towards.parse().ok(),
         };
         let (old, lease) = (ip("10.0.0.2"), ("eth0", "10.0.7.9"));
-        let by = |by_user| AddressSource { link: "eth0".into(), by_user };
+        let by = |by_user| AddressSource { link: "eth0".into(), by_user, ..Default::default() };
         let wifi = ("wlan0", "192.168.1.5");
-        // Addresses, source address towards the managers, chosen by the user, eth0 exists, expected
-        // address.
+        // Addresses, source address towards the managers, chosen by the user, expected address.
         let table = [
-            (vec![("eth0", "10.0.0.2"), wifi], "192.168.1.5", false, true, Some("10.0.0.2")),
-            (vec![lease, wifi], "192.168.1.5", false, true, Some("10.0.7.9")),
+            (vec![("eth0", "10.0.0.2"), wifi], "192.168.1.5", false, Some("10.0.0.2")),
+            (vec![lease, wifi], "192.168.1.5", false, Some("10.0.7.9")),
             (
                 vec![("eth0", "fd00::2"), ("eth0", "10.0.7.8"), lease],
                 "10.0.7.9",
                 true,
-                true,
                 Some("10.0.7.9"),
             ),
-            (vec![wifi], "192.168.1.5", false, true, Some("192.168.1.5")),
-            (vec![wifi], "192.168.1.5", true, true, None),
-            (vec![wifi], "192.168.1.5", true, false, Some("192.168.1.5")),
-            (vec![("eth0", "fd00::2")], "fd00::2", false, true, None),
-            (vec![], "", false, true, None),
+            (vec![wifi], "192.168.1.5", false, Some("192.168.1.5")),
+            (vec![wifi], "192.168.1.5", true, None),
+            (vec![("eth0", "fd00::2")], "fd00::2", false, None),
+            (vec![], "", false, None),
         ];
-        for (addresses, towards, by_user, exists, wanted) in table {
+        for (addresses, towards, by_user, wanted) in table {
             let host = host(&addresses, towards);
-            assert_eq!(host.next(old, &by(by_user), exists), wanted.map(ip), "{host:?} {by_user}");
+            assert_eq!(host.next(old, &by(by_user)), wanted.map(ip), "{host:?} {by_user}");
         }
         let loopback = ip("127.0.0.1");
-        assert_eq!(host(&[wifi], "192.168.1.5").next(loopback, &by(true), false), Some(loopback));
+        assert_eq!(host(&[wifi], "192.168.1.5").next(loopback, &by(true)), Some(loopback));
+
+        // A replacement ends with its cause.
+        let original = AddressSource { original: Some(old), ..by(false) };
+        assert_eq!(
+            host(&[lease, ("eth0", "10.0.0.2")], "").next(ip(lease.1), &original),
+            Some(old)
+        );
+        assert_eq!(host(&[lease, wifi], lease.1).next(ip(wifi.1), &original), Some(ip(lease.1)));
+        assert_eq!(host(&[lease, wifi], wifi.1).next(ip(wifi.1), &by(true)), Some(ip(lease.1)));
+        let one_of_two = AddressSource { passed_over: vec![ip(lease.1)], ..by(true) };
+        assert_eq!(host(&[lease], lease.1).next(old, &one_of_two), None);
     }
 }

@@ -17,6 +17,7 @@ use weft_model::NodeId;
 
 use crate::node::{Joined, Node};
 
+pub use reflect::reaches;
 pub use service::AddressApi;
 
 /// Timeout for a machine to answer at an address.

@@ -17,13 +17,13 @@ use weft_model::{State, object::PUBLIC_ADDRESSES, schema::release, spec::Role};
 use weft_proto::{
     convert::status::{hinted, locked},
     v1::{
-        FollowRequest, FollowResponse, InitResponse, RestoreRequest, RestoreResponse,
+        FollowRequest, FollowResponse, InitRequest, InitResponse, RestoreRequest, RestoreResponse,
         recovery_service_server::RecoveryService,
     },
 };
 
 use super::{
-    addresses::asked,
+    addresses::{Asked, OwnAddresses, asked},
     datakeys::DataKeys,
     lifecycle::{
         Prepared, check_free, create_manager, keep_keys, manager_identity, prepare, refused_start,
@@ -40,10 +40,14 @@ const CLOSING: Duration = Duration::from_secs(10);
 const ELECTION: Duration = Duration::from_secs(4);
 
 /// Makes this manager the only one of its cluster after all others are lost.
-pub(super) async fn force_new_cluster(node: &Arc<Node>) -> Result<InitResponse, Status> {
+pub(super) async fn force_new_cluster(
+    node: &Arc<Node>,
+    request: &InitRequest,
+) -> Result<InitResponse, Status> {
     let _changing = node.changing.lock().await;
     let joined = node.joined().ok_or_else(|| not_available(node))?;
-    let member = joined.member();
+    let mut member = joined.member();
+    readdress(node, &mut member, asked!(request))?;
     let refuse = |what: &str, hint: &str| Err(hinted(Code::FailedPrecondition, what, Some(hint)));
     if let Some(manager) = node.manager() {
         let status = manager.store().status();
@@ -98,10 +102,34 @@ pub(super) async fn force_new_cluster(node: &Arc<Node>) -> Result<InitResponse, 
     };
     let state = manager.view();
     node.set_manager(Some(manager));
-    // A manager that was being demoted knows only the others.
+    member.managers.push(member.announced().address);
+    node.update_member(&joined, |saved| saved.clone_from(&member))
+        .map_err(|error| failed("failed to save the address of this node", &error))?;
+    node.refresh_description(&joined).await;
+    // The address may be new, and a manager that was being demoted knows only the others.
     node.worker().follow(vec![member.announced().address]);
     tracing::info!(cluster = %member.cluster, "this node is now the only manager of the cluster");
     answer(&member, &state)
+}
+
+/// Gives a member the addresses that the user asks for, unless it has them. The cluster port stays.
+fn readdress(node: &Node, member: &mut Member, asked: Asked<'_>) -> Result<(), Status> {
+    if [asked.advertise, asked.data_path, asked.public].iter().all(|text| text.is_empty()) {
+        return Ok(());
+    }
+    let bound = node.listen_address();
+    let own =
+        OwnAddresses::choose(Asked { listen: "", ..asked }, bound, Some(member.address.ip()))?;
+    let address = own.local.address;
+    if !bound.ip().is_unspecified() && bound.ip() != address.ip() {
+        let what = format!("invalid --advertise-addr {address}: this node only listens on {bound}");
+        return Err(invalid(what, "omit the option to keep the address"));
+    }
+    // A public address that the node has learned is not given again.
+    if own.local != member.local() || !own.public.is_none() {
+        own.replace_in(member);
+    }
+    Ok(())
 }
 
 fn answer(member: &Member, state: &State) -> Result<InitResponse, Status> {

@@ -92,14 +92,27 @@ impl OwnAddresses {
             extra_port: None,
             bound,
             listen,
-            address_chosen: source(named.is_some(), address.ip()),
-            data_path_chosen: source(named_path.is_some(), local.data_path),
+            address_chosen: source(named.and(Some(asked.advertise)), address.ip()),
+            data_path_chosen: source(named_path.and(Some(asked.data_path)), local.data_path),
         })
     }
 
     /// Returns the addresses that the other nodes are told.
     pub fn announced(&self) -> NodeAddresses {
         self.public.announced(self.local)
+    }
+
+    /// Replaces the addresses of a member. A data path of its own stays unless another is given.
+    pub fn replace_in(self, member: &mut Member) {
+        let is_given = self.data_path_chosen.by_user
+            || self.public.data_path != self.public.address.map(|it| it.ip());
+        if is_given || !member.data_path_chosen.by_user {
+            (member.data_path, member.data_path_chosen) =
+                (self.local.data_path, self.data_path_chosen);
+            member.public.data_path = self.public.data_path;
+        }
+        (member.address, member.address_chosen) = (self.local.address, self.address_chosen);
+        member.public.address = self.public.address;
     }
 
     /// Returns the membership of a node with these addresses that knows no manager but itself.

@@ -9,6 +9,7 @@ use std::{
 
 use futures::future::join_all;
 use rand::seq::SliceRandom as _;
+use tonic::{Code, Status};
 use weft_identity::member_channel;
 use weft_model::{Assignments, NodeId};
 use weft_proto::v1::{
@@ -30,10 +31,14 @@ pub(super) async fn run(node: &Weak<Node>, joined: &Arc<Joined>) {
     let Some(mut assigned) = node.upgrade().map(|node| node.worker().assigned()) else { return };
     loop {
         let member = joined.member();
-        let (witnesses, count) = {
+        let (mut witnesses, count) = {
             let assignments = Arc::clone(&assigned.borrow_and_update().1);
             (witnesses(&assignments, member.node), assignments.addresses().len())
         };
+        // What is seen of another interface does not stand for the one that the user has chosen.
+        if member.address_chosen.by_user {
+            witnesses.retain(|(_, at)| addresses::source_towards(at) == Some(member.address.ip()));
+        }
         let present = member.announced().address;
         let replies = join_all(witnesses.into_iter().map(|it| ask(joined, it, present))).await;
         let is_own = |ip| addresses::is_own(ip).unwrap_or(true);
@@ -70,11 +75,30 @@ async fn ask(
     joined: &Joined,
     (node, address): (NodeId, SocketAddr),
     present: SocketAddr,
-) -> Option<ReflectResponse> {
+) -> Result<ReflectResponse, Status> {
     let channel = member_channel(&joined.identity, &address.into(), &node.to_string());
     let mut client = AddressServiceClient::new(channel);
     let reply = client.reflect(ReflectRequest { addr: present.to_string() });
-    Some(tokio::time::timeout(ANSWER * 2, reply).await.ok()?.ok()?.into_inner())
+    let reply = tokio::time::timeout(ANSWER * 2, reply).await;
+    Ok(reply.map_err(|_| Status::deadline_exceeded("no answer"))??.into_inner())
+}
+
+/// Returns whether another node reaches this one at `address`, which is to replace `former`.
+pub async fn reaches(
+    joined: &Joined,
+    other: (NodeId, SocketAddr),
+    former: SocketAddr,
+    address: SocketAddr,
+) -> bool {
+    match ask(joined, other, address).await {
+        // The source of a call is tried only if the call names another address.
+        Ok(reply) if reply.seen_from.parse() == Ok(address.ip()) => {
+            ask(joined, other, former).await.is_ok_and(|reply| reply.answers_at_source)
+        }
+        Ok(reply) => reply.answers_at_addr,
+        // A node before 0.3.0 shows only that there is a way to it.
+        Err(status) => status.code() == Code::Unimplemented,
+    }
 }
 
 /// Returns a translated address at which a node has reached this one, unless the `present` address

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use weft_tests::{Host, Lab, eventually};
+use weft_tests::{Host, Lab, eventually, stays};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -164,6 +164,12 @@ fn renumber(host: &Host, address: &str) {
     .ok();
 }
 
+fn keeps_address(host: &Host, address: &str) {
+    stays("the node keeps its address", Duration::from_secs(8), || {
+        host.cli("info --format {{.Cluster.NodeAddr}}").is(address)
+    });
+}
+
 fn wait_for_address(lab: &Lab, node: &str, address: &str) {
     eventually(&format!("{node} is ready at {address}"), PATIENCE, || {
         let format = "{{.Status.State}} {{.Status.Addr}}";
@@ -190,6 +196,16 @@ fn node_is_reachable_after_its_address_changes() {
     // The only manager remains reachable for itself.
     renumber(lab.host(1), "10.99.0.11");
     wait_for_address(&lab, "n1", "10.99.0.11");
+
+    // The interface that the user has chosen is left only at the user's request.
+    let manager = lab.host(1);
+    manager
+        .sh("set -e; ip link set eth0 down; ip addr flush dev eth0; ip link set eth0 name eth1
+         ip addr add 10.99.0.12/24 dev eth1; ip link set eth1 up")
+        .ok();
+    keeps_address(manager, "10.99.0.11");
+    manager.cli("cluster init --force-new-cluster --advertise-addr eth1").ok();
+    wait_for_address(&lab, "n1", "10.99.0.12");
 }
 
 #[test]
@@ -198,6 +214,9 @@ fn raft_log_reaches_a_manager_at_its_new_address() {
     eventually("all three managers vote", PATIENCE, || {
         lab.host(1).weft(&["info", "--format", "{{len .Raft.Voters}}"]).is("3")
     });
+    // The other managers have no route to this address.
+    lab.host(2).sh("ip addr flush dev eth0 scope global; ip addr add 10.98.0.2/24 dev eth0").ok();
+    keeps_address(lab.host(2), "10.99.0.2");
     renumber(lab.host(2), "10.99.0.22");
     wait_for_address(&lab, "n2", "10.99.0.22");
     lab.network("shop", "10.20.0.0/24");

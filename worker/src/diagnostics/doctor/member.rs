@@ -179,7 +179,8 @@ fn gone(address: &IpAddr) -> Finding {
         "other nodes cannot reach it; another address of the same interface is announced as soon as \
          there is one",
         format!(
-            "ip address; ip address add {address}/24 dev INTERFACE, or join again: weft cluster leave --force"
+            "start the interface or VPN that had {address}; if it is gone for good, join again, or on the \
+             only manager: weft cluster init --force-new-cluster --advertise-addr ADDRESS"
         ),
     )
 }
