@@ -309,6 +309,8 @@ fn quorum(
         refused: refused.collect(),
         without_vote: api::votes::without_vote(manager),
         joint: status.joint,
+        ahead: state.ahead_of(now),
+        rewound: state.rewound().map(|(at, gap)| (now.since(at), gap)),
         condemned: status.condemned.map(|refusal| refusal.to_string()),
         no_room: manager.store().no_room(),
         full: nearly_full(state),

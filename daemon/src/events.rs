@@ -1,6 +1,6 @@
 //! Events of the cluster's objects, while this node is a manager.
 
-use std::time::SystemTime;
+use std::time::{Instant, SystemTime};
 
 use tokio::sync::watch;
 use weft_manager::manager::Manager;
@@ -26,10 +26,12 @@ pub(super) async fn run(mut managers: watch::Receiver<Option<Manager>>) {
 }
 
 async fn follow(manager: &Manager) {
-    let began = value::time(&SystemTime::now().into());
+    let (started, mut began) = (Instant::now(), value::time(&SystemTime::now().into()));
     let (mut revisions, mut before) = (manager.store().watch(), manager.view());
     while revisions.changed().await.is_ok() {
         let after = manager.view();
+        // The clock may have been set back.
+        began = began.min(value::time(&SystemTime::now().into()) - started.elapsed());
         // A manager that replays its log or gets its first snapshot sees changes of the past.
         if after.now() >= began && before.cluster().is_some() {
             weft_worker::events::cluster_changed(&before, &after);

@@ -24,8 +24,6 @@ use super::{
     node::{Joined, Node},
 };
 
-/// Pause after a failed renewal.
-const RETRY: Duration = Duration::from_secs(30);
 /// Timeout for a manager's response.
 const DEADLINE: Duration = Duration::from_secs(10);
 /// Maximum sleep between checks of the wall clock. A single long sleep would be wrong after a
@@ -37,14 +35,16 @@ pub async fn run(node: Weak<Node>, joined: Arc<Joined>) {
     loop {
         wait_until_due(&joined.identity).await;
         let Some(node) = node.upgrade() else { return };
-        if let Err(error) = renew(&node, &joined).await {
+        let renewed = renew(&node, &joined).await;
+        drop(node);
+        if let Err(error) = renewed {
             tracing::warn!(
                 error = format!("{error:#}"),
                 "failed to renew the certificate; retrying"
             );
-            drop(node);
-            tokio::time::sleep(RETRY).await;
         }
+        // While this host's clock is wrong, the new certificate is due as well.
+        tokio::time::sleep(LOOK_EVERY).await;
     }
 }
 
@@ -57,7 +57,8 @@ async fn wait_until_due(identity: &LiveIdentity) {
         let at = renew_at(subject.not_before, subject.not_after, rand::random_range(0.0..1.0));
         loop {
             let wait = at.duration_since(SystemTime::now()).unwrap_or_default();
-            if wait.is_zero() {
+            // A certificate that is not valid yet was signed while a clock was ahead.
+            if wait.is_zero() || SystemTime::now() < subject.not_before {
                 return;
             }
             tokio::select! {

@@ -2,6 +2,7 @@
 //! and dropped when it loses leadership.
 
 mod certificates;
+mod clock;
 mod control;
 mod drain;
 mod faults;
@@ -54,6 +55,7 @@ async fn lead(core: &Arc<Core>, term: u64) {
     core.in_flight.caught_up(term);
     let mut scope = JoinSet::new();
     scope.spawn(certificates::run(Arc::clone(core)));
+    scope.spawn(clock::run(Arc::clone(core)));
     scope.spawn(control::run(Arc::clone(core)));
     scope.spawn(drain::run(Arc::clone(core)));
     scope.spawn(faults::run(Arc::clone(core)));

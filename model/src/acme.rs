@@ -134,6 +134,13 @@ impl HostCertificate {
             && self.attempts.iter().chain(&self.signed).all(|at| now.since(*at) > WEEK)
     }
 
+    /// Returns the times that come from the leader's clock, and not from the certificate.
+    pub(crate) fn times_mut(&mut self) -> impl Iterator<Item = &mut Time> {
+        let late =
+            self.issued.as_mut().filter(|it| it.renews > it.expires).map(|it| &mut it.renews);
+        self.attempts.iter_mut().chain(&mut self.signed).chain([&mut self.paused_until]).chain(late)
+    }
+
     pub fn take(&mut self, step: OrderStep, now: Time) {
         let record = |times: &mut Vec<Time>| {
             times.push(now);

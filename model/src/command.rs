@@ -585,6 +585,10 @@ pub enum Command {
     RemoveDevice {
         id: AttachmentId,
     },
+    /// Sets the state's time back, because the leader's clock was.
+    RewindClock {
+        to: Time,
+    },
     /// Stores a fault that has not begun, under the next number.
     AddFault {
         spec: Arc<FaultSpec>,

@@ -6,6 +6,7 @@
 mod address;
 mod affinity;
 mod client;
+mod clock;
 mod cluster;
 mod concerned;
 mod container;
@@ -87,6 +88,9 @@ struct Recorded {
 pub struct State {
     revision: u64,
     now: Time,
+    /// When `now` was last set back, and by how much.
+    #[serde(default, skip_serializing_if = "is_default")]
+    rewound: Option<(Time, Duration)>,
     cluster: Option<Arc<Cluster>>,
     nodes: Indexed<Node>,
     networks: Indexed<Network>,
@@ -300,6 +304,7 @@ impl State {
             Command::NoteClient { certificate } => self.note_client(certificate),
             Command::RevokeClient { serials } => self.revoke_client(serials),
             Command::NodeCleared { id } => self.node_cleared(*id),
+            Command::RewindClock { to } => Ok(self.rewind_clock(*to)),
             Command::Transaction => Ok(Applied::default()),
             Command::RaiseLevel { level } => self.raise_level(*level),
             Command::RotateRoot { rotation, certificate_expiry } => {

@@ -7,7 +7,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-/// Milliseconds since 1970-01-01 UTC. Part of commands; `State::apply` never lets it decrease.
+/// Milliseconds since 1970-01-01 UTC. Part of commands; only `RewindClock` lets it decrease.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]

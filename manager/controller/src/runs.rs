@@ -5,7 +5,7 @@
 use std::{collections::BTreeSet, iter, time::Duration};
 
 use weft_model::{
-    Command, Desired, Service, State, Task,
+    Command, Desired, Service, State, Task, Time,
     object::{JobResult, SkipReason, Slot},
 };
 
@@ -34,7 +34,13 @@ pub(crate) fn advance(draft: &mut Draft, job: &Service, wanted: &BTreeSet<Slot>)
     let first = schedule.next(runs.handled.max(now - LATE));
     let recent = iter::successors(first, |time| schedule.next(*time));
     let skip = |due, reason| Command::SkipJob { id, due, reason };
-    draft.decide(match recent.take_while(|time| *time <= now).last() {
+    // A time comes again after the clock was set back.
+    let has_run = |due: Time| {
+        let end = schedule.next(due).map_or(due + LATE, |next| next.min(due + LATE));
+        runs.last.is_some_and(|run| (due..end).contains(&run.started))
+    };
+    let due = recent.take_while(|time| *time <= now).last();
+    draft.decide(match due.filter(|due| draft.state().rewound().is_none() || !has_run(*due)) {
         None => skip(next, SkipReason::Late),
         Some(due) if job.spec.mode.replicas() == Some(0) => skip(due, SkipReason::NoReplicas),
         Some(due) if busy_task(draft.state(), job).is_some() => skip(due, SkipReason::Busy),

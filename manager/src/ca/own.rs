@@ -50,7 +50,8 @@ pub fn sign_own(state: &State, expired: &Identity, now: SystemTime) -> Result<Id
     }
     let authority = Authority::of(cluster)?;
     let subject = Subject { role: Role::Manager.into(), node_id: peer.node_id };
-    let dated = system_time(state.now()).min(now);
+    // The last entry may be from a clock that was behind by more than any validity.
+    let dated = system_time(state.now()).clamp(now - MAX_VALIDITY / 2, now);
     let age = now.duration_since(dated).unwrap_or_default();
     let life = (cluster.spec.certificate_expiry + age).min(MAX_VALIDITY);
     Ok(authority.issue_identity(&subject, life, dated)?)

@@ -64,6 +64,10 @@ impl Throttle {
 impl Failures {
     /// Returns the failures that still count at `now`: one less for each refill.
     fn at(self, now: Time) -> Self {
+        if now < self.since {
+            // The clock was set back.
+            return Self { open: 0, since: now };
+        }
         let refills = now.since(self.since).as_millis() / REFILL.as_millis();
         let forgiven = u32::try_from(refills).unwrap_or(u32::MAX).min(self.open);
         Self { open: self.open - forgiven, since: self.since + REFILL * forgiven }
@@ -95,6 +99,7 @@ mod tests {
         throttle.failed(HOME, later);
         assert_eq!(throttle.wait(HOME, later), Some(REFILL));
         assert_eq!(throttle.wait(HOME, START + Duration::from_secs(3600)), None);
+        assert_eq!(throttle.wait(HOME, Time(0)), None, "after the clock was set back");
     }
 
     #[test]

@@ -56,7 +56,8 @@ impl Planner {
     fn plan(&mut self, core: &Core) -> (Time, Vec<Command>) {
         let state = core.store.view();
         let now = core.clock.now().max(state.now());
-        if now >= self.due {
+        // A timer that is further away was set before the clock went back.
+        if now >= self.due || self.due > now + RESYNC {
             *self = Self { due: now + RESYNC, ..Self::default() };
         }
         let step = core.with_ids(|ids| self.controllers.step(&state, now, ids));

@@ -16,7 +16,7 @@ pub(super) async fn run(core: Arc<Core>) {
         let state = core.store.view();
         let now = core.clock.now().max(state.now());
         let step = keys::step(&state, &core.sessions.all_applied(), now);
-        if !step.commands.is_empty() && !write(&core, now, step.commands).await {
+        if !step.commands.is_empty() && !write(&core, core.clock.now(), step.commands).await {
             super::flush_proposals(&core).await;
         }
         let wait = step.wake_at.map_or(RESYNC, |at| at.since(core.clock.now()).min(RESYNC));

@@ -25,6 +25,7 @@ impl Core {
                 else => return,
             }
             let after = self.store.view();
+            signalled = signalled.min(after.now());
             if before.may_restrict_access(&after) || after.now().since(signalled) >= RECHECK {
                 self.restrictions.send_replace(());
                 signalled = after.now();

@@ -1,4 +1,4 @@
-//! Certificates of API clients, stored until they expire.
+//! Certificates of API clients, stored at least until they expire.
 
 use std::sync::Arc;
 
@@ -15,7 +15,8 @@ const CLIENTS_MAX: usize = 10_000;
 impl State {
     pub(super) fn note_client(&mut self, noted: &ClientCertificate) -> Result<Applied, Rejected> {
         self.require_cluster()?;
-        let expired = self.clients.values().filter(|other| other.expires <= self.now);
+        let keeps = self.keeps_expired(self.clients.size());
+        let expired = self.clients.values().filter(|other| !keeps && other.expires <= self.now);
         let expired: Vec<_> = expired.map(|other| other.serial.clone()).collect();
         for serial in expired {
             self.clients.remove_mut(&serial);

@@ -87,8 +87,9 @@ impl State {
                 hint: "wait until some have expired, or use the permanent token".to_owned(),
             });
         }
+        let keeps = self.keeps_expired(extra.len());
         self.change_cluster(|cluster| {
-            cluster.tokens.extra.retain(|token| token.expires.is_none_or(|at| at > now));
+            cluster.tokens.extra.retain(|token| keeps || token.expires.is_none_or(|at| at > now));
             cluster.tokens.extra.push(token.clone());
         })
     }

@@ -32,6 +32,10 @@ pub(super) const PROMOTION_FORGETS_STORE: Level = 2;
 const VIP_HANDOVER: Level = 1;
 /// Level from which assignments mark the tasks of silent nodes.
 const SILENT_TASKS: Level = 1;
+/// Level from which the time can be set back, and expired certificates and tokens are kept.
+pub(super) const WRONG_CLOCKS: Level = 3;
+/// Number of client certificates, or of join tokens, from which the expired ones are deleted.
+const EXPIRED_KEPT: usize = 500;
 
 impl State {
     pub fn level(&self) -> Level {
@@ -53,6 +57,22 @@ impl State {
     /// Returns whether assignments mark the tasks of silent nodes, so that other nodes probe them.
     pub(crate) fn marks_silent_tasks(&self) -> bool {
         self.level >= SILENT_TASKS
+    }
+
+    /// Returns whether the expired ones among `count` records are kept: the clock may be ahead.
+    pub(super) fn keeps_expired(&self, count: usize) -> bool {
+        self.level >= WRONG_CLOCKS && count < EXPIRED_KEPT
+    }
+
+    /// Returns whether a proposal deletes expired records unless the level is raised.
+    fn meets_expired(&self, proposal: &Proposal) -> bool {
+        let now = self.now.max(proposal.now);
+        let tokens = || self.cluster.iter().flat_map(|cluster| &cluster.tokens.extra);
+        proposal.commands.iter().any(|command| match command {
+            Command::NoteClient { .. } => self.clients().any(|it| it.expires <= now),
+            Command::MintToken { .. } => tokens().filter_map(|it| it.expires).any(|at| at <= now),
+            _ => false,
+        })
     }
 
     /// Returns the command that must precede `proposal` in the log, if there is one.
@@ -95,6 +115,9 @@ impl State {
         let is_above = |found| named.as_ref().is_some_and(|(level, _)| *level > found);
         if is_above(2) {
             return named;
+        }
+        if self.meets_expired(proposal) && self.supports(WRONG_CLOCKS) {
+            return Some((WRONG_CLOCKS, "keeping expired certificates and tokens".to_owned()));
         }
         let constraints = || proposal.commands.iter().flat_map(constraints);
         if constraints().any(|it| it.affinity().is_some()) {

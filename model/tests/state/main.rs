@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "helper functions panic like tests")]
 
 mod apply;
+mod clock;
 mod external;
 mod level;
 mod local;

@@ -100,3 +100,27 @@ fn certificates_are_renewed_before_and_after_they_expire() {
         });
     }
 }
+
+#[test]
+fn cluster_works_after_the_clock_of_its_leader_was_a_year_ahead() {
+    let lab = Lab::new("was-ahead", 1);
+    let host = lab.host(1);
+    host.clock("+365d");
+    host.start();
+    host.weft(&["cluster", "init", "--advertise-addr", &host.ip()]).ok();
+    lab.serve("web", &["--replicas", "2"]);
+    let future = expiry(&lab, 1);
+    host.clock("+0");
+    eventually("doctor names the gap", PATIENCE, || {
+        let said = host.cli("doctor").stdout;
+        if said.contains("clock went back by 36") { Ok(()) } else { Err(said) }
+    });
+    eventually("the certificate is valid", PATIENCE, || {
+        let now = expiry(&lab, 1);
+        if now < future { Ok(()) } else { Err(now) }
+    });
+    host.cli("service update --force --update-delay 1s --update-monitor 1s web").ok();
+    let worker = &lab.more_hosts(2, 1)[0];
+    worker.start();
+    worker.weft(&["cluster", "join", "--token", &lab.token("worker"), "10.99.0.1:2377"]).ok();
+}

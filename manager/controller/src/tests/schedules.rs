@@ -69,6 +69,35 @@ fn each_of_1000_times_runs_once_whoever_leads() {
 }
 
 #[test]
+fn a_schedule_goes_on_after_the_clock_was_wrong() {
+    let year = Duration::from_secs(365 * 24 * HOUR);
+    let mut world = hourly();
+    world.pass(2 * year.as_secs());
+    world.end(0, TaskState::Complete);
+    let right = world.now;
+    let set_clock = |world: &mut World, now| {
+        world.now = now;
+        world.state.rewind_to(now).into_iter().for_each(|rewind| world.apply(rewind));
+        world.settle();
+    };
+    for now in [right - year, right] {
+        set_clock(&mut world, now);
+        assert_eq!(world.outline(), "", "the last run is not repeated");
+    }
+    set_clock(&mut world, right + year);
+    world.end(0, TaskState::Complete);
+    let by_age = |world: &World| {
+        let tasks = BTreeSet::from_iter(world.state.tasks().map(|it| (it.meta.created, it.id)));
+        Vec::from_iter(tasks.into_iter().map(|(_, id)| id))
+    };
+    let before = by_age(&world);
+    set_clock(&mut world, right);
+    assert_eq!(by_age(&world), before);
+    world.pass(HOUR);
+    assert_eq!(world.live().len(), 1);
+}
+
+#[test]
 fn a_time_is_skipped_while_a_task_runs() {
     let mut world = hourly();
     world.pass(HOUR);

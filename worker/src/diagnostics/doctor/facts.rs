@@ -298,6 +298,10 @@ pub struct Quorum {
     pub without_vote: Vec<(String, String)>,
     /// Whether a change of the voters is not complete.
     pub joint: bool,
+    /// By how much the cluster's time is ahead of this manager's clock.
+    pub ahead: Option<Duration>,
+    /// How long ago the cluster's time was set back, and by how much.
+    pub rewound: Option<(Duration, Duration)>,
     /// Free and required bytes, if the store is short of disk space.
     pub no_room: Option<(u64, u64)>,
     /// Networks with few free addresses: network, free, total.

@@ -14,7 +14,7 @@ use super::{
     offload, span,
 };
 use links::{links, paths};
-use quorum::quorum;
+use quorum::{cluster_time, quorum};
 
 /// Maximum difference between clocks, in seconds. Larger differences make logs misleading, and
 /// certificates start or expire at the wrong time. Managers report whole seconds.
@@ -43,6 +43,7 @@ pub(super) fn examine(daemon: &Daemon) -> Vec<Finding> {
     };
     findings.push(session(&member.session));
     findings.extend(clocks(&member.managers));
+    findings.extend(member.quorum.as_ref().and_then(cluster_time));
     findings.extend(member.certificate.map(|(left, life)| certificate(left, life)));
     findings.extend(member.quorum.iter().flat_map(quorum));
     findings.extend(member.closed.as_ref().map(closed_node));

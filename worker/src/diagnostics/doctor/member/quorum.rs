@@ -1,7 +1,28 @@
 //! Checks of the Raft quorum and of the stores of the managers.
 
+use std::time::Duration;
+
 use crate::diagnostics::doctor::facts::Quorum;
 use crate::diagnostics::doctor::{Finding, size, span};
+
+/// Time for which a correction of the cluster's time is reported.
+const REWIND_SHOWN: Duration = Duration::from_secs(3600);
+
+/// Compares the time of the cluster's last change with this manager's clock.
+pub(super) fn cluster_time(quorum: &Quorum) -> Option<Finding> {
+    let fix = "on each manager: timedatectl set-ntp true; timedatectl status";
+    if let Some(gap) = quorum.ahead {
+        let text = format!("the cluster's time is {} ahead of this manager's clock", span(gap));
+        let why = "restarts, updates and schedules wait while it is ahead of the leader's clock; the \
+                   leader sets it back once all nodes run Weft 0.4.0 or later";
+        return Some(Finding::problem("clock", text, why, format!("weft node ls; {fix}")));
+    }
+    let (ago, gap) = quorum.rewound.filter(|(ago, _)| *ago < REWIND_SHOWN)?;
+    let text = format!("the leader's clock went back by {}, {} ago", span(gap), span(ago));
+    let why = "delays go on; join tokens, devices and client certificates that were made while a \
+               clock was wrong expire at the wrong time";
+    Some(Finding::warning("clock", text, why, fix))
+}
 
 pub(super) fn quorum(quorum: &Quorum) -> Vec<Finding> {
     let voters = quorum.voters.len();
