@@ -32,7 +32,8 @@ const FILES: &[&str] = &[
 
 /// Messages with a secret, a token, a key or a password, whose `Debug` output must not reach a log.
 const PRIVATE: &str = "AdoptAddressRequest BackupResponse GreetRequest InitResponse \
-    IssueCertificateRequest JoinRequest JoinTokenResponse RegistryCredentials \
+    IssueCertificateRequest JoinRequest JoinTokenInfo JoinTokenRequest JoinTokenResponse \
+    RegistryCredentials \
     RegistryLoginResponse RestoreRequest RotateRootRequest SecretSpec UnlockKeyResponse \
     UnlockRequest UpdateSecretRequest";
 

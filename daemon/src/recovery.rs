@@ -11,6 +11,7 @@ use weft_identity::seal;
 use weft_manager::{
     backup::{Backup, BackupError},
     ca::{Authority, join_token},
+    clock::model_time,
     manager::Manager,
 };
 use weft_model::{State, object::PUBLIC_ADDRESSES, schema::release, spec::Role};
@@ -182,11 +183,29 @@ pub(super) async fn restore(
         manager_identity(&authority, id, cluster.spec.certificate_expiry, SystemTime::now())?;
     let member = own.member(id, cluster.id, number, Role::Manager);
     keep_keys(node, DataKeys::new(cluster.spec.autolock, cluster.meta.version))?;
+    let warnings = regained_access(&state);
     create_manager(node, member, identity, listener, async |config| {
         Manager::restore(config, state).await
     })
     .await?;
-    Ok(RestoreResponse { node_id: id.to_string(), cluster_id: cluster.id.to_string() })
+    Ok(RestoreResponse { node_id: id.to_string(), cluster_id: cluster.id.to_string(), warnings })
+}
+
+/// Names what has access according to a backup, which lacks the revocations that came after it.
+fn regained_access(state: &State) -> Vec<String> {
+    let now = model_time(SystemTime::now());
+    let clients = state.clients().filter(|it| it.revoked.is_none() && it.expires > now).count();
+    let devices = state.devices().filter(|(_, it)| !it.removed && !it.has_expired(now)).count();
+    let kinds = [
+        (clients > 0, "client certificates", "weft cluster client-cert --ls"),
+        (devices > 0, "devices", "weft device ls"),
+        (state.nodes().count() > 1, "nodes", "weft node ls"),
+        (true, "join tokens", "weft cluster join-token --ls worker, and manager"),
+    ];
+    let warnings = kinds.into_iter().filter(|(any, ..)| *any).map(|(_, kind, list)| {
+        format!("{kind} that lost their access after the backup have it again, and newer ones have none; check: {list}")
+    });
+    warnings.collect()
 }
 
 /// Service through which a leader contacts nodes that may belong to earlier managers.

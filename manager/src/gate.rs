@@ -11,6 +11,7 @@ mod layer;
 mod managers;
 mod relay;
 mod rules;
+mod unlisted;
 
 pub(crate) use caller::judge;
 pub use caller::{Caller, Credential, Denied, Holder, Origin};

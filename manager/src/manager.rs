@@ -17,6 +17,7 @@ use tonic::Status;
 use weft_manager_controller::ids::IdSource;
 use weft_model::{
     Cluster, ClusterId, Command, Named, NodeId, Proposal, Rejected, State, Time, command::NewNode,
+    object::ClientCertificate,
 };
 
 use crate::{
@@ -148,6 +149,13 @@ impl Manager {
         let state =
             self.current().await.map_err(|status| StartError::Alone(status.message().into()))?;
         self.write(recovery::single_manager_commands(&state, self.node(), address)).await?;
+        // The changes that were lost may have issued certificates, and revoked them.
+        if state.client(ClientCertificate::UNLISTED).is_none() {
+            let certificate = ClientCertificate::revocation_of_unlisted(self.core.clock.now());
+            if let Err(error) = self.core.write(vec![Command::NoteClient { certificate }]).await {
+                tracing::warn!(error = error.message(), "failed to revoke unlisted certificates");
+            }
+        }
         Ok(self)
     }
 

@@ -585,6 +585,10 @@ pub enum Command {
     RemoveDevice {
         id: AttachmentId,
     },
+    /// Deletes an additional join token.
+    RevokeToken {
+        token: ExtraToken,
+    },
     /// Sets the state's time back, because the leader's clock was.
     RewindClock {
         to: Time,

@@ -182,6 +182,7 @@ impl State {
             Command::UpdateCluster { expect, spec } => self.update_cluster(*expect, spec),
             Command::RotateToken { role, secret } => self.rotate_token(*role, *secret),
             Command::MintToken { token } => self.mint_token(token),
+            Command::RevokeToken { token } => self.revoke_token(&token.secret),
             Command::AddNode { node, secret } => self.add_node(node, *secret),
             Command::UpdateNode { id, expect, spec } => {
                 self.retry_moves_from(*id);

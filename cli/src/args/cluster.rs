@@ -190,6 +190,13 @@ pub struct JoinTokenArgs {
     /// Create an additional token for at most this many nodes
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub uses: Option<u32>,
+    /// List the valid tokens of the role, the permanent one first
+    #[arg(long, conflicts_with_all = ["rotate", "ttl", "uses"])]
+    pub ls: bool,
+    /// Revoke an additional token
+    #[arg(long, value_name = "TOKEN", conflicts_with_all = ["rotate", "ttl", "uses", "ls"],
+        value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub revoke: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]

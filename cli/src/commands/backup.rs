@@ -92,6 +92,7 @@ pub(super) async fn restore(
     first.public_addr = args.addresses.public_addr;
     first.listen_addr = args.addresses.listen_addr;
     let answer = once!(client, &what, cluster.restore(tokio_stream::iter(parts)))?;
+    super::notices::print_notices(&answer.warnings, context)?;
     context.line(&format!(
         "Cluster restored: current node ({}) is now its only manager. To add managers, run 'weft cluster join-token manager' \
          and follow the instructions, or 'weft node promote NODE'.",

@@ -146,9 +146,14 @@ async fn join_token(client: &Client, args: &JoinTokenArgs, context: &mut Context
         rotate: args.rotate,
         ttl: args.ttl.map(duration),
         uses: args.uses.unwrap_or(0),
+        list: args.ls,
+        revoke: args.revoke.clone().unwrap_or_default(),
         request_id: request_id(),
     };
     let answer = call!(client, "cluster join-token", cluster.join_token(request))?;
+    if args.ls || args.revoke.is_some() {
+        return print_tokens(&answer.tokens, args, context);
+    }
     if args.quiet {
         return context.line(&answer.token);
     }
@@ -160,6 +165,30 @@ async fn join_token(client: &Client, args: &JoinTokenArgs, context: &mut Context
         "To add a {name} to this cluster, run the following command:\n\n    {}\n",
         join_command(&answer.token, &answer.addr)
     ))
+}
+
+fn print_tokens(
+    tokens: &[v1::JoinTokenInfo],
+    args: &JoinTokenArgs,
+    context: &mut Context<'_>,
+) -> Result {
+    let Some(permanent) = tokens.first() else {
+        let why = "the leader runs a release that cannot list or revoke tokens";
+        return Err(CliError::refused("cluster join-token", why).or_hint("upgrade the managers"));
+    };
+    match (args.ls, args.quiet) {
+        (false, true) => return Ok(()),
+        (false, false) => return context.line("Successfully revoked the join token."),
+        (true, true) => return tokens.iter().try_for_each(|it| context.line(&it.token)),
+        (true, false) => {}
+    }
+    let width = permanent.token.len();
+    context.line(&format!("{:width$}   USES LEFT   EXPIRES", "TOKEN"))?;
+    tokens.iter().try_for_each(|it| {
+        let uses = it.uses.map_or("unlimited".to_owned(), |uses| uses.to_string());
+        let expires = it.expires_at.map_or("never".to_owned(), |at| at.to_string());
+        context.line(&format!("{}   {uses:9}   {expires}", it.token))
+    })
 }
 
 async fn update(client: &Client, args: &UpdateArgs, context: &mut Context<'_>) -> Result {

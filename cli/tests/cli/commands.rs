@@ -427,7 +427,7 @@ async fn cluster_and_node_commands() {
     daemon.fake.state().token = JoinTokenResponse {
         token: "WFTKN-1-x".into(),
         addr: "10.9.0.1:2377".into(),
-        expires_at: None,
+        ..Default::default()
     };
     let found = daemon.run("cluster init").await;
     assert_eq!(

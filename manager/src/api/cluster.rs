@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 use tonic::{Code, Status};
-use weft_identity::seal;
+use weft_identity::{JoinToken, seal};
 use weft_manager_controller::{ids::IdSource, ingress};
 use weft_model::{
     Command, Rejected, State, Time,
@@ -22,7 +22,7 @@ use weft_proto::{
     },
     v1::{
         self, ClientCertificateInfo, ClientCertificateRequest, ClientCertificateResponse,
-        InfoResponse, InspectClusterResponse, JoinTokenRequest, JoinTokenResponse,
+        InfoResponse, InspectClusterResponse, JoinTokenInfo, JoinTokenRequest, JoinTokenResponse,
         ListClientCertificatesResponse, RaftHealth, RevokeClientCertificateRequest,
         RevokeClientCertificateResponse, UnlockKeyRequest, UnlockKeyResponse, UpdateClusterRequest,
         UpdateClusterResponse,
@@ -113,6 +113,14 @@ pub async fn token(
         let reason = "rotates the permanent token and cannot be combined with --ttl or --uses";
         return Err(invalid(&Invalid::new(Field::Rotate, "true", reason)));
     }
+    if request.list || !request.revoke.is_empty() {
+        if extra || request.rotate {
+            return Err(Status::invalid_argument(
+                "a call that lists or revokes tokens cannot create one",
+            ));
+        }
+        return list_tokens(manager, role, &request).await;
+    }
     let mut state = manager.current().await?;
     if extra {
         return create_extra_token(manager, role, ttl, &request).await;
@@ -123,6 +131,53 @@ pub async fn token(
         (_, state) = manager.decide(named(&request)?, |_, _| Ok(command.clone())).await?;
     }
     answer(manager, &state, permanent_token(&state, role)?, None)
+}
+
+/// Returns the valid tokens of a role, after revoking one if requested.
+async fn list_tokens(
+    manager: &Manager,
+    role: Role,
+    request: &JoinTokenRequest,
+) -> Result<JoinTokenResponse, Status> {
+    let mut state = manager.current().await?;
+    if !request.revoke.is_empty() {
+        let choice = |state: &State, _: &mut dyn IdSource| revocation(state, role, &request.revoke);
+        (_, state) = manager.decide(named(request)?, choice).await?;
+    }
+    let (cluster, now) = (cluster(&state)?, manager.core.clock.now());
+    let permanent =
+        ExtraToken { secret: permanent_token(&state, role)?, role, expires: None, uses: None };
+    let valid = [&permanent]
+        .into_iter()
+        .chain(&cluster.tokens.extra)
+        .filter(|it| it.role == role && it.uses != Some(0) && it.expires.is_none_or(|at| at > now));
+    let tokens = valid.map(|it| JoinTokenInfo {
+        token: join_token(&cluster.root_certificate, it.secret).to_string(),
+        expires_at: it.expires.map(timestamp),
+        uses: it.uses,
+    });
+    Ok(JoinTokenResponse {
+        tokens: tokens.collect(),
+        ..answer(manager, &state, permanent.secret, None)?
+    })
+}
+
+fn revocation(state: &State, role: Role, text: &str) -> Result<Command, Status> {
+    let list = format!("list them: weft cluster join-token --ls {}", role.word());
+    let given = text
+        .parse::<JoinToken>()
+        .map_err(|error| hinted(Code::InvalidArgument, error.to_string(), Some(&list)))?;
+    if given.secret == permanent_token(state, role)? {
+        let hint = format!("replace it: weft cluster join-token --rotate {}", role.word());
+        return Err(hinted(
+            Code::FailedPrecondition,
+            "this is the permanent join token",
+            Some(&hint),
+        ));
+    }
+    let found = cluster(state)?.tokens.extra.iter().find(|it| it.secret == given.secret).cloned();
+    let token = found.ok_or_else(|| hinted(Code::NotFound, "no such join token", Some(&list)))?;
+    Ok(Command::RevokeToken { token })
 }
 
 async fn create_extra_token(
@@ -180,6 +235,7 @@ fn answer(
         token: join_token(&cluster(state)?.root_certificate, secret).to_string(),
         addr: own.map(|node| node.description.address.to_string()).unwrap_or_default(),
         expires_at: expires.map(timestamp),
+        tokens: Vec::new(),
     })
 }
 
@@ -243,6 +299,7 @@ pub async fn list_clients(manager: &Manager) -> Result<ListClientCertificatesRes
     let state = manager.current().await?;
     let now = manager.core.clock.now();
     let mut noted: Vec<_> = state.clients().filter(|noted| noted.expires > now).collect();
+    noted.retain(|noted| noted.serial != ClientCertificate::UNLISTED);
     noted.sort_by(|a, b| (&a.name, a.issued, &a.serial).cmp(&(&b.name, b.issued, &b.serial)));
     let certificates = noted.into_iter().map(|noted| ClientCertificateInfo {
         name: noted.name.clone(),

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 use tonic::{Code, Status};
 use weft_identity::{ConnectionInfo, Peer, UnixConnected};
-use weft_model::{NodeId, State, Time, spec::Role};
+use weft_model::{NodeId, State, Time, object::ClientCertificate, spec::Role};
 use weft_proto::convert::{
     details::with_reason,
     reason::Reason,
@@ -28,6 +28,9 @@ pub enum Credential {
         cluster: String,
         /// Time of signing, in whole seconds.
         issued: Time,
+        /// End of the validity. Managers before 0.4.0 do not send it.
+        #[serde(default)]
+        expires: Option<Time>,
         /// Serial number in lower-case hexadecimal. Managers of earlier versions do not send it.
         #[serde(default)]
         serial: String,
@@ -101,6 +104,8 @@ pub enum Denied {
     NotManager { node: String },
     #[error("the certificate of client {name} was revoked (serial {serial})")]
     Revoked { name: String, serial: String },
+    #[error("the certificate of client {name} is not known since the cluster was recovered")]
+    Unlisted { name: String },
     /// The certificate was signed by a replaced root.
     #[error("the certificate of {} {name} was signed by a root certificate that was replaced{}",
         if holder.is_client() { "client" } else { "node" },
@@ -172,6 +177,15 @@ impl Credential {
         }
     }
 
+    /// Returns this credential without its date, so that it is not newer than any state.
+    pub(super) fn undated(&self) -> Self {
+        let mut undated = self.clone();
+        if let Self::Certificate { issued, .. } = &mut undated {
+            *issued = Time::default();
+        }
+        undated
+    }
+
     /// Returns the credential for a certificate signed by a replaced root.
     pub(crate) fn former(peer: &Peer) -> Self {
         Self::Former { holder: Holder::of(peer.role), name: peer.node_id.clone() }
@@ -184,6 +198,7 @@ impl Credential {
             name: peer.node_id.clone(),
             cluster: peer.cluster_id.clone(),
             issued: model_time(peer.not_before + BACKDATE),
+            expires: Some(model_time(peer.not_after)),
             serial: peer.serial.clone(),
             root: root.to_owned(),
         }
@@ -201,7 +216,7 @@ pub(crate) fn judge(
         Credential::Local => return Ok(Caller::Local),
         Credential::Nothing => return Ok(Caller::Anonymous),
         Credential::Former { holder, name } => return former(*holder, name, state),
-        Credential::Certificate { holder, name, cluster, issued, serial, root } => {
+        Credential::Certificate { holder, name, cluster, issued, serial, root, .. } => {
             (*holder, name, cluster, *issued, serial, root)
         }
     };
@@ -216,6 +231,10 @@ pub(crate) fn judge(
             return Err(Denied::FormerRoot { holder, name: name.clone() });
         }
         let noted = state.and_then(|state| state.client(serial));
+        let is_recovered = state.is_some_and(|it| it.client(ClientCertificate::UNLISTED).is_some());
+        if noted.is_none() && is_recovered {
+            return Err(Denied::Unlisted { name: name.clone() });
+        }
         return match noted.filter(|noted| noted.revoked.is_some()) {
             Some(_) => Err(Denied::Revoked { name: name.clone(), serial: serial.clone() }),
             None if holder == Holder::Reader => Ok(Caller::Reader(name.clone())),
@@ -262,7 +281,7 @@ fn former(holder: Holder, name: &str, state: Option<&State>) -> Result<Caller, D
 fn certified_role(state: &State, id: NodeId, holder: Holder, issued: Time) -> Option<Role> {
     let certified = role_of(holder);
     match state.node(id) {
-        Some(node) if certified == node.spec.role || issued > node.meta.updated => Some(certified),
+        Some(node) if certified == node.spec.role || issued > state.now() => Some(certified),
         Some(_) => Some(Role::Worker),
         None => (issued > state.now()).then_some(certified),
     }
@@ -283,7 +302,9 @@ impl From<Denied> for Status {
             Denied::NoCertificate => (Unauthenticated, Reason::NoCertificate),
             Denied::OtherCluster => (PermissionDenied, Reason::OtherCluster),
             Denied::NotManager { .. } => (FailedPrecondition, Reason::NotAManager),
-            Denied::Revoked { .. } => (PermissionDenied, Reason::CertificateRevoked),
+            Denied::Revoked { .. } | Denied::Unlisted { .. } => {
+                (PermissionDenied, Reason::CertificateRevoked)
+            }
             Denied::FormerRoot { .. } => (PermissionDenied, Reason::FormerRoot),
             Denied::NotAllowed { .. } => (PermissionDenied, Reason::NotAllowed),
         };
@@ -291,7 +312,7 @@ impl From<Denied> for Status {
             Denied::NoCertificate => "use the unix socket, or weft cluster client-cert NAME",
             Denied::OtherCluster => "this address belongs to another cluster",
             Denied::NotManager { .. } => "it was demoted or removed; run the command on a manager",
-            Denied::Revoked { name, .. } => {
+            Denied::Revoked { name, .. } | Denied::Unlisted { name } => {
                 &format!("issue a new one: weft cluster client-cert {name}")
             }
             Denied::FormerRoot { holder, name } if holder.is_client() => {

@@ -32,6 +32,7 @@ use super::{
     },
     managers, relay, rule_of,
     rules::FOLLOW,
+    unlisted,
 };
 use crate::{
     manager::{Manager, ManagerSlot},
@@ -165,6 +166,9 @@ impl AuthorizationLayer {
         let manager = manager.as_deref();
         let sender = sender_of(&mut request, manager).map_err(answer)?;
         let demotion = self.check_manager(rule, &sender, manager).await.map_err(answer)?;
+        if let Some(manager) = manager {
+            unlisted::record(manager, &sender.origin.credential).await;
+        }
         let caller = match (rule.place, manager) {
             (CallTarget::Leader, Some(manager)) => {
                 self.by_certificate(rule, &sender, Some(manager)).map_err(answer)?;
@@ -295,6 +299,12 @@ impl AuthorizationLayer {
         sender: &Sender,
         manager: &Manager,
     ) -> Result<Caller, Status> {
+        // No state is newer than the leader's. A certificate that seems so is from a wrong clock,
+        // or from the time that a restore has dropped.
+        let sender = &Sender {
+            origin: Origin { credential: sender.origin.credential.undated(), ..sender.origin },
+            forwarder: sender.forwarder.as_ref().map(Credential::undated),
+        };
         if let Ok(caller) = self.by_state(rule, sender, manager) {
             return Ok(caller);
         }

@@ -450,6 +450,7 @@ async fn a_certificate_newer_than_the_state_is_accepted() {
     let raft = rule_of("/weft.v1.RaftService/Call").unwrap();
     let show = |holder, id: NodeId, issued| Credential::Certificate {
         holder,
+        expires: None,
         name: id.to_string(),
         cluster: cluster.clone(),
         issued,

@@ -1,11 +1,14 @@
 //! Tests of join tokens, client certificates and cluster settings.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use tonic::Code;
 use weft_identity::{Identity, LiveIdentity, NodeKey};
-use weft_manager::api::cluster;
-use weft_model::spec::Role;
+use weft_manager::{
+    api::cluster,
+    ca::{Authority, Subject},
+};
+use weft_model::{Command, NodeId, Time, object::ClientCertificate, spec::Role};
 use weft_proto::{
     convert::value::duration,
     v1::{
@@ -52,6 +55,14 @@ async fn tokens_are_shown_rotated_created_and_used_up() {
         }
     }
     refused(answers.remove(1), Code::Unauthenticated);
+    let spare = ask(JoinTokenRequest { uses: 2, ..worker.clone() }).await.unwrap().token;
+    let listed = ask(JoinTokenRequest { list: true, ..worker.clone() }).await.unwrap().tokens;
+    assert_eq!(Vec::from_iter(listed.iter().map(|it| &it.token)), [&rotated.token, &spare]);
+    let revoke = |token: &str| ask(JoinTokenRequest { revoke: token.into(), ..worker.clone() });
+    assert_eq!(revoke(&spare).await.unwrap().tokens, listed[..1]);
+    refused(revoke(&spare).await, Code::NotFound);
+    refused(revoke(&rotated.token).await, Code::FailedPrecondition);
+    refused(revoke("nonsense").await, Code::InvalidArgument);
     let both = JoinTokenRequest { rotate: true, uses: 1, ..worker };
     refused(ask(both).await, Code::InvalidArgument);
     refused(ask(JoinTokenRequest::default()).await, Code::InvalidArgument);
@@ -78,6 +89,31 @@ async fn a_client_certificate_opens_the_api_and_no_more() {
     ] {
         refused(cluster::client_certificate(&manager, bad).await, Code::InvalidArgument);
     }
+}
+
+#[tokio::test]
+async fn a_certificate_without_a_record_is_listed_or_refused() {
+    let node = Node::first().await;
+    let manager = node.manager();
+    let authority = Authority::of(manager.view().cluster().unwrap()).unwrap();
+    let minute = Duration::from_secs(60);
+    let unrecorded = |role, name: &str| {
+        let subject = Subject { role, node_id: name.to_owned() };
+        let identity = authority.issue_identity(&subject, 60 * minute, SystemTime::now() + minute);
+        node.channel_of(&LiveIdentity::new(identity.unwrap()))
+    };
+    let old = unrecorded(weft_identity::Role::Client, "old");
+    list_nodes(old.clone()).await.unwrap();
+
+    let certificate = ClientCertificate::revocation_of_unlisted(Time(1));
+    node.write(Command::NoteClient { certificate }).await;
+    list_nodes(old).await.unwrap();
+    let lost = unrecorded(weft_identity::Role::Client, "lost");
+    refused_for(list_nodes(lost).await, Code::PermissionDenied, "recovered");
+    let lost = unrecorded(weft_identity::Role::Manager, &NodeId::from_bytes([9; 32]).to_string());
+    refused_for(list_nodes(lost).await, Code::PermissionDenied, "not a member");
+    let listed = cluster::list_clients(&manager).await.unwrap().certificates;
+    assert_eq!(Vec::from_iter(listed.iter().map(|it| &it.name)), ["old"]);
 }
 
 #[tokio::test]

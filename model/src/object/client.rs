@@ -14,7 +14,7 @@ pub enum ClientRole {
     Read,
 }
 
-/// Certificate of an API client, stored until it expires.
+/// Certificate of an API client, stored at least until it expires.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClientCertificate {
     /// Serial number in lower-case hexadecimal; unique to this certificate.
@@ -29,4 +29,24 @@ pub struct ClientCertificate {
     /// Whether the certificate was issued by a root that has been or is being replaced.
     #[serde(default, skip_serializing_if = "is_default")]
     pub former_root: bool,
+}
+
+impl ClientCertificate {
+    /// Serial number of the record that stands for all certificates without one of their own.
+    pub const UNLISTED: &str = "unlisted";
+
+    /// Returns the record that revokes all certificates without one of their own. Unlike a new field,
+    /// it can be written while the nodes of a backup count as running an older release.
+    pub fn revocation_of_unlisted(now: Time) -> Self {
+        const YEAR_9000: Time = Time(221_845_392_000_000);
+        Self {
+            serial: Self::UNLISTED.to_owned(),
+            name: "*".to_owned(),
+            issued: now,
+            expires: YEAR_9000,
+            revoked: Some(now),
+            client_role: ClientRole::Admin,
+            former_root: false,
+        }
+    }
 }

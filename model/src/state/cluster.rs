@@ -94,6 +94,10 @@ impl State {
         })
     }
 
+    pub(super) fn revoke_token(&mut self, secret: &Secret) -> Result<Applied, Rejected> {
+        self.change_cluster(|cluster| cluster.tokens.extra.retain(|token| token.secret != *secret))
+    }
+
     /// Returns the role that a token grants. All invalid tokens get the same error.
     pub fn role_of_token(&self, secret: &Secret) -> Result<Role, Rejected> {
         let tokens = &self.require_cluster()?.tokens;

@@ -17,6 +17,6 @@ macro_rules! without_fields {
 
 without_fields! {
     AdoptAddressRequest, BackupResponse, GreetRequest, InitResponse, IssueCertificateRequest,
-    JoinRequest, JoinTokenResponse, RegistryCredentials, RegistryLoginResponse, RestoreRequest,
-    RotateRootRequest, UnlockKeyResponse, UnlockRequest,
+    JoinRequest, JoinTokenInfo, JoinTokenRequest, JoinTokenResponse, RegistryCredentials,
+    RegistryLoginResponse, RestoreRequest, RotateRootRequest, UnlockKeyResponse, UnlockRequest,
 }
