@@ -16,8 +16,11 @@ use tokio::{
 use tonic::{Code, Status};
 use weft_identity::{Opening, channel};
 use weft_model::{Backoff, object::closed_recheck, spec::Role};
-use weft_proto::v1::{
-    ListenRequest, callback_service_client::CallbackServiceClient, listen_response::Response,
+use weft_proto::{
+    v1::{
+        ListenRequest, callback_service_client::CallbackServiceClient, listen_response::Response,
+    },
+    vital,
 };
 use weft_worker::{cluster::SessionStatus, network::desired::AssignmentIndex};
 
@@ -67,7 +70,9 @@ async fn keep_lines(
         verdicts.retain(|manager, _| managers.contains(manager));
         for manager in &managers {
             let line = || keep_line(node.clone(), Arc::clone(joined), *manager, sender.clone());
-            lines.entry(*manager).or_insert_with(|| tasks.spawn(line()));
+            lines
+                .entry(*manager)
+                .or_insert_with(|| tasks.spawn(vital::endless("callbacks", line())));
         }
         let found = if is_manager { Some(false) } else { is_closed(&verdicts, managers.len()) };
         let before = *closed.borrow();

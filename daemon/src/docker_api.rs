@@ -11,6 +11,7 @@ use nix::unistd::Group;
 use tokio::{net::UnixListener, task::JoinSet};
 use weft_docker_api::Access;
 use weft_identity::bind_unix;
+use weft_proto::vital;
 
 use super::Settings;
 
@@ -56,7 +57,7 @@ impl Sockets {
     /// Serves the sockets until the result is dropped.
     pub fn serve(self) -> JoinSet<()> {
         let serve = |(listener, access)| weft_docker_api::serve(listener, self.api.clone(), access);
-        self.listeners.into_iter().map(serve).collect()
+        self.listeners.into_iter().map(serve).map(|it| vital::endless("Docker API", it)).collect()
     }
 }
 

@@ -50,12 +50,13 @@ pub mod settings;
 mod socket;
 mod vote;
 
-use std::{ffi::CString, sync::Arc};
+use std::{ffi::CString, sync::Arc, time::Duration};
 
 use anyhow::Context as _;
 use nix::sys::stat::{Mode, umask};
 use sd_notify::NotifyState;
 use tokio::signal::unix::{SignalKind, signal};
+use weft_proto::vital;
 
 pub use hint::hint;
 pub use settings::Settings;
@@ -72,6 +73,10 @@ use weft_worker::{
 };
 
 use crate::args::DaemonArgs;
+
+/// Minimum time between a start and the restart for a lost task. If the task is lost every time, the
+/// user can still remove its cause.
+const RESTART_AFTER: Duration = Duration::from_secs(10);
 
 /// Why the daemon could not start or continue.
 #[derive(Debug)]
@@ -120,10 +125,18 @@ pub async fn run(args: DaemonArgs) -> Result<(), Failure> {
     doctor::absent(&node).iter().for_each(Pending::log);
     let mut terminate = signal(SignalKind::terminate()).context("cannot wait for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("cannot wait for SIGINT")?;
-    let _reload =
-        AbortOnDropHandle::new(tokio::spawn(reload::run(hangup, args, Arc::clone(&node))));
-    let _events = AbortOnDropHandle::new(tokio::spawn(events::run(node.watch_managers())));
-    let _firewall = AbortOnDropHandle::new(tokio::spawn(firewall::run(Arc::clone(&node))));
+    let _reload = AbortOnDropHandle::new(tokio::spawn(vital::endless(
+        "reload",
+        reload::run(hangup, args, Arc::clone(&node)),
+    )));
+    let _events = AbortOnDropHandle::new(tokio::spawn(vital::endless(
+        "events",
+        events::run(node.watch_managers()),
+    )));
+    let _firewall = AbortOnDropHandle::new(tokio::spawn(vital::endless(
+        "cluster ports",
+        firewall::run(Arc::clone(&node)),
+    )));
     let unix = serve::unix(&node)?;
     tokio::spawn(remount_sockets(node.worker().runtime(), docker.paths()));
     let docker = docker.serve();
@@ -139,11 +152,13 @@ pub async fn run(args: DaemonArgs) -> Result<(), Failure> {
     if let Err(error) = sd_notify::notify(&[NotifyState::Ready]) {
         tracing::warn!(%error, "cannot notify the service manager");
     }
+    let lost = futures::future::join(vital::lost(), tokio::time::sleep(RESTART_AFTER));
     let reason = tokio::select! {
         _ = terminate.recv() => Ended::Told,
         _ = interrupt.recv() => Ended::Told,
         ended = unix.run() => Ended::Failed(ended.err().map(|error| error.to_string())),
-        fatal = node.fatal() => Ended::Fatal(fatal),
+        fatal = node.fatal() => Ended::Fatal(format!("Raft store failed: {fatal}")),
+        (task, ()) = lost => Ended::Fatal(format!("a task has ended: {task}")),
     };
     drop((metrics, web, docker));
     if matches!(reason, Ended::Told) {
@@ -156,7 +171,7 @@ pub async fn run(args: DaemonArgs) -> Result<(), Failure> {
             Err(anyhow::anyhow!("the API socket failed: {}", why.unwrap_or_default()).into())
         }
         Ended::Fatal(why) => {
-            tracing::error!(why, "Raft store failed; restarting the daemon");
+            tracing::error!(why, "restarting the daemon");
             Ok(restart(&node)?)
         }
     }
@@ -168,8 +183,8 @@ enum Ended {
     Fatal(String),
 }
 
-/// Restarts this process with the same program and arguments. The Raft store cannot recover in
-/// place, and everything else keeps running.
+/// Restarts this process with the same program and arguments. The Raft store and lost tasks cannot
+/// recover in place, and everything else keeps running.
 fn restart(node: &Arc<Node>) -> anyhow::Result<()> {
     if let Some(key) = node.membership().data_keys().unlock() {
         autolock::hand_over(&key).context("cannot pass on the unlock key")?;

@@ -5,6 +5,7 @@ use std::{io::ErrorKind, net::SocketAddr, sync::Arc};
 use anyhow::Context as _;
 use tokio::net::TcpListener;
 use tokio_util::task::AbortOnDropHandle;
+use weft_proto::vital;
 use weft_web::http::{Site, serve};
 
 use crate::listen::PendingAddresses;
@@ -36,12 +37,12 @@ impl Server {
     /// Serves `site` once the host has the address. Dropping the handle closes all connections.
     pub fn spawn(self, waiting: &PendingAddresses, site: impl Site) -> AbortOnDropHandle<()> {
         let waiting = waiting.clone();
-        AbortOnDropHandle::new(tokio::spawn(async move {
+        AbortOnDropHandle::new(tokio::spawn(vital::endless("pages", async move {
             let listener = match self.listener {
                 Some(listener) => listener,
                 None => waiting.bind(self.flag, self.address).await,
             };
             serve(listener, Arc::new(site)).await;
-        }))
+        })))
     }
 }

@@ -36,23 +36,29 @@ use weft_model::{
     assignments::{Item, Key},
     spec::HTTPS_PORT,
 };
-use weft_proto::v1::{
-    FILE_DESCRIPTOR_SET, address_service_server::AddressServiceServer,
-    agent_service_server::AgentServiceServer, attachment_service_server::AttachmentServiceServer,
-    cluster_service_server::ClusterServiceServer,
-    container_layer_service_server::ContainerLayerServiceServer,
-    container_service_server::ContainerServiceServer,
-    device_gateway_service_server::DeviceGatewayServiceServer,
-    event_service_server::EventServiceServer, image_peer_service_server::ImagePeerServiceServer,
-    image_service_server::ImageServiceServer, local_fault_service_server::LocalFaultServiceServer,
-    local_network_service_server::LocalNetworkServiceServer,
-    plugin_service_server::PluginServiceServer,
-    port_forward_service_server::PortForwardServiceServer,
-    recovery_service_server::RecoveryServiceServer, runtime_service_server::RuntimeServiceServer,
-    trace_service_server::TraceServiceServer,
-    volume_backup_service_server::VolumeBackupServiceServer,
-    volume_peer_service_server::VolumePeerServiceServer,
-    volume_service_server::VolumeServiceServer,
+use weft_proto::{
+    v1::{
+        FILE_DESCRIPTOR_SET, address_service_server::AddressServiceServer,
+        agent_service_server::AgentServiceServer,
+        attachment_service_server::AttachmentServiceServer,
+        cluster_service_server::ClusterServiceServer,
+        container_layer_service_server::ContainerLayerServiceServer,
+        container_service_server::ContainerServiceServer,
+        device_gateway_service_server::DeviceGatewayServiceServer,
+        event_service_server::EventServiceServer,
+        image_peer_service_server::ImagePeerServiceServer,
+        image_service_server::ImageServiceServer,
+        local_fault_service_server::LocalFaultServiceServer,
+        local_network_service_server::LocalNetworkServiceServer,
+        plugin_service_server::PluginServiceServer,
+        port_forward_service_server::PortForwardServiceServer,
+        recovery_service_server::RecoveryServiceServer,
+        runtime_service_server::RuntimeServiceServer, trace_service_server::TraceServiceServer,
+        volume_backup_service_server::VolumeBackupServiceServer,
+        volume_peer_service_server::VolumePeerServiceServer,
+        volume_service_server::VolumeServiceServer,
+    },
+    vital,
 };
 use weft_worker::api::{
     AgentApi, AttachmentApi, ContainerApi, EventApi, GatewayApi, ImageApi, ImagePeerApi, LayerApi,
@@ -112,7 +118,7 @@ pub fn tcp(
     let (callbacks, called_back) = mpsc::channel(1);
     let streams = Streams::new(&node.settings().run_dir, node.worker().assigned());
     let (slot, node) = (Arc::clone(node.slot()), Arc::downgrade(node));
-    let running = tokio::spawn(async move {
+    let running = tokio::spawn(vital::finite("cluster port", async move {
         let listener = tokio::select! {
             listener = listener => listener,
             // A dropped sender also stops the server.
@@ -141,12 +147,18 @@ pub fn tcp(
         let stopped = stopped.map(drop).shared();
         let served = tokio::try_join!(
             server.serve_with_incoming_shutdown(of_manager, stopped.clone()),
-            patient.serve_with_incoming_shutdown(UnboundedReceiverStream::new(of_worker), stopped),
+            patient.serve_with_incoming_shutdown(
+                UnboundedReceiverStream::new(of_worker),
+                stopped.clone()
+            ),
         );
         if let Err(error) = served {
             tracing::error!(%error, "cluster listener failed");
         }
-    });
+        if stopped.now_or_never().is_none() {
+            vital::report("cluster port");
+        }
+    }));
     let (stop, running) = (Mutex::new(Some(stop)), Mutex::new(Some(running)));
     ClusterListener { stop, running, registry, callbacks }
 }
@@ -239,7 +251,7 @@ fn services(node: &Arc<Node>) -> (AuthorizationLayer, Routes) {
         .add_service(AddressServiceServer::new(AddressApi(Arc::downgrade(node))))
         .add_service(RecoveryServiceServer::new(Recovery(Arc::downgrade(node))));
     let (reporter, health) = tonic_health::server::health_reporter();
-    tokio::spawn(health::report(Arc::downgrade(node), reporter));
+    tokio::spawn(vital::finite("health", health::report(Arc::downgrade(node), reporter)));
     routes = routes.add_service(health);
     let reflection = || {
         tonic_reflection::server::Builder::configure()
@@ -261,7 +273,7 @@ fn services(node: &Arc<Node>) -> (AuthorizationLayer, Routes) {
 /// Follows the managers in the assignments, until the result is dropped.
 fn watch_managers(mut assigned: watch::Receiver<Assigned>) -> watch::Receiver<KnownManagers> {
     let (sender, receiver) = watch::channel(KnownManagers::default());
-    tokio::spawn(async move {
+    tokio::spawn(vital::finite("managers", async move {
         loop {
             let (source, assignments) = assigned.borrow_and_update().clone();
             let ids = match assignments.items.get(&Key::Cluster) {
@@ -279,7 +291,7 @@ fn watch_managers(mut assigned: watch::Receiver<Assigned>) -> watch::Receiver<Kn
                 () = sender.closed() => return,
             }
         }
-    });
+    }));
     receiver
 }
 

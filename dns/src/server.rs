@@ -23,7 +23,7 @@ use tokio::task::JoinSet;
 
 use sandbox::Sandbox;
 pub use sandbox::Stats;
-use thread::Thread;
+use thread::{Thread, keep_serving};
 pub use totals::{Origin, Outcome, Totals, WAITS};
 
 use crate::dns_client::DnsClient;
@@ -132,8 +132,13 @@ impl Server {
         let port = udp.local_addr().map_err(socket)?.port();
         let sandbox = Arc::new(Sandbox::new(self.shared.clone(), dns_client));
         let mut tasks = JoinSet::new();
-        tasks.spawn_on(udp::serve(sandbox.clone(), Arc::new(udp), port), &self.runtime);
-        tasks.spawn_on(tcp::serve(sandbox.clone(), tcp), &self.runtime);
+        let (own, udp) = (sandbox.clone(), Arc::new(udp));
+        tasks.spawn_on(
+            keep_serving(move || udp::serve(own.clone(), udp.clone(), port)),
+            &self.runtime,
+        );
+        let (own, tcp) = (sandbox.clone(), Arc::new(tcp));
+        tasks.spawn_on(keep_serving(move || tcp::serve(own.clone(), tcp.clone())), &self.runtime);
         running.insert(key.into(), Running { sandbox, tasks });
         Ok(())
     }

@@ -19,6 +19,7 @@ use weft_model::{
     Cluster, ClusterId, Command, Named, NodeId, Proposal, Rejected, State, Time, command::NewNode,
     object::ClientCertificate,
 };
+use weft_proto::vital;
 
 use crate::{
     config::ManagerConfig,
@@ -166,7 +167,7 @@ impl Manager {
         let transport = RaftTransport::new(config.number, channels.clone());
         let backend = Backend::Disk(config.dir.clone());
         let manager = Self::assemble(config, channels, backend, transport).await?;
-        manager.spawn(recovery::notify_nodes(Arc::clone(&manager.core)));
+        manager.spawn(vital::finite("recovery", recovery::notify_nodes(Arc::clone(&manager.core))));
         Ok(manager)
     }
 
@@ -191,10 +192,13 @@ impl Manager {
         let weak = Arc::downgrade(&core);
         core.channels.follow(Box::new(move || Some(weak.upgrade()?.store.view())));
         let mut tasks = JoinSet::new();
-        tasks.spawn(leader::follow(Arc::clone(&core)));
-        tasks.spawn(Arc::clone(&core).signal_restrictions());
+        tasks.spawn(vital::finite("leader", leader::follow(Arc::clone(&core))));
+        tasks.spawn(vital::finite("restrictions", Arc::clone(&core).signal_restrictions()));
         let shared = Arc::clone(&core);
-        tasks.spawn(async move { shared.history.record(&shared.store).await });
+        tasks.spawn(vital::finite(
+            "watches",
+            async move { shared.history.record(&shared.store).await },
+        ));
         Ok(Self { core, tasks: Arc::new(Mutex::new(tasks)) })
     }
 

@@ -23,3 +23,4 @@ pub mod convert;
 pub mod file;
 pub mod msgpack;
 pub mod session;
+pub mod vital;

@@ -8,7 +8,10 @@ use tonic::Status;
 use weft_identity::{Identity, LiveIdentity, seal::key_of_text};
 use weft_manager::manager::Manager;
 use weft_model::spec::Role;
-use weft_proto::convert::{details::with_reason, reason::Reason, status::LOCKED};
+use weft_proto::{
+    convert::{details::with_reason, reason::Reason, status::LOCKED},
+    vital,
+};
 use weft_worker::host::facts::FactError;
 use weft_worker::network::tunnel::Streams;
 
@@ -109,15 +112,27 @@ pub(super) async fn enter(
 ) -> Result<(), FactError> {
     let joined = node.connect(member, identity, listener, manager).await?;
     let mut tasks = joined.tasks.lock().await;
-    tasks.spawn(renewal::run(Arc::downgrade(node), Arc::clone(&joined)));
-    tasks.spawn(roles::run(Arc::downgrade(node)));
-    tasks.spawn(removed::run(Arc::downgrade(node), Arc::clone(&joined)));
-    tasks.spawn(moved::run(Arc::downgrade(node), Arc::clone(&joined)));
-    tasks.spawn(public::run(Arc::downgrade(node), Arc::clone(&joined)));
-    tasks.spawn(callbacks::run(Arc::downgrade(node), Arc::clone(&joined)));
+    tasks.spawn(vital::endless("renewal", renewal::run(Arc::downgrade(node), Arc::clone(&joined))));
+    tasks.spawn(vital::finite("roles", roles::run(Arc::downgrade(node))));
+    tasks.spawn(vital::endless("removal", removed::run(Arc::downgrade(node), Arc::clone(&joined))));
+    tasks.spawn(vital::endless("addresses", moved::run(Arc::downgrade(node), Arc::clone(&joined))));
+    tasks.spawn(vital::endless(
+        "public address",
+        public::run(Arc::downgrade(node), Arc::clone(&joined)),
+    ));
+    tasks.spawn(vital::endless(
+        "callbacks",
+        callbacks::run(Arc::downgrade(node), Arc::clone(&joined)),
+    ));
     let streams = Streams::new(&node.settings().run_dir, node.worker().assigned());
-    tasks.spawn(streams.keep_open(joined.identity.clone()));
-    tasks.spawn(roots::run(Arc::downgrade(node), Arc::clone(&joined)));
-    tasks.spawn(autolock::run(Arc::downgrade(node), Arc::clone(&joined)));
+    tasks.spawn(vital::endless("relay streams", streams.keep_open(joined.identity.clone())));
+    tasks.spawn(vital::endless(
+        "root certificates",
+        roots::run(Arc::downgrade(node), Arc::clone(&joined)),
+    ));
+    tasks.spawn(vital::endless(
+        "autolock",
+        autolock::run(Arc::downgrade(node), Arc::clone(&joined)),
+    ));
     Ok(())
 }

@@ -14,6 +14,7 @@ use tokio::{
 };
 use weft_identity::LiveIdentity;
 use weft_manager::manager::Manager;
+use weft_proto::vital;
 use weft_worker::{Config, Worker, host::facts, network::drivers, worker::Membership};
 
 use super::{Joined, Node, ServeClusterPort};
@@ -122,7 +123,10 @@ impl Node {
                 seed: rand::random(),
             })
             .await;
-        joined.tasks.lock().await.spawn(refresh_facts(Arc::downgrade(self), Arc::clone(&joined)));
+        joined.tasks.lock().await.spawn(vital::endless(
+            "description",
+            refresh_facts(Arc::downgrade(self), Arc::clone(&joined)),
+        ));
         Ok(joined)
     }
 }

@@ -17,7 +17,7 @@ use crate::limits::{ACCEPT_PAUSE, TCP_CONNECTIONS, TCP_OUTPUT, TCP_STALL};
 const READ: usize = 4096;
 
 /// Serves until the future is dropped.
-pub(super) async fn serve(sandbox: Arc<Sandbox>, listener: TcpListener) {
+pub(super) async fn serve(sandbox: Arc<Sandbox>, listener: Arc<TcpListener>) {
     sandbox.known().await;
     let mut connections = JoinSet::new();
     loop {

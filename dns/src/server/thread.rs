@@ -1,9 +1,13 @@
 //! A thread with its own runtime, which ends with its owner.
 
 use std::io;
+use std::panic::AssertUnwindSafe;
 
+use futures::FutureExt as _;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
+
+use crate::limits::ACCEPT_PAUSE;
 
 /// A running thread. Dropping it stops the thread and all tasks on it.
 #[derive(Debug)]
@@ -25,5 +29,12 @@ impl Thread {
         };
         std::thread::Builder::new().name("weft-names".to_owned()).spawn(run)?;
         Ok(Self { runtime: handle, _alive: alive })
+    }
+}
+
+/// Runs a task of the thread again after each panic, so that one query cannot end a sandbox's names.
+pub(super) async fn keep_serving<F: Future>(serve: impl Fn() -> F) {
+    while AssertUnwindSafe(serve()).catch_unwind().await.is_err() {
+        tokio::time::sleep(ACCEPT_PAUSE).await;
     }
 }

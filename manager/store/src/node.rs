@@ -10,6 +10,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
+use weft_proto::vital;
 
 use crate::batches::Queue;
 use crate::context::RaftContext;
@@ -95,7 +96,7 @@ impl<M: Machine> RaftNode<M> {
         let about = (config.number, config.timings);
         supervise::start(&mut tasks, &raft, &context, &signals, (files.clone(), work), about);
         let (queue, writer) = Queue::new(raft.clone(), signals.leadership.subscribe());
-        tasks.spawn(writer);
+        tasks.spawn(vital::finite("Raft", writer));
         Ok(RaftNode {
             inbox: Inbox::new(raft.clone(), context.clone(), view.clone(), files),
             queue,

@@ -10,6 +10,7 @@ use openraft::{Instant, ServerState};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
+use weft_proto::vital;
 
 use crate::context::RaftContext;
 use crate::disk_space::Space;
@@ -64,11 +65,17 @@ pub(crate) fn start<M: Machine>(
     (files, work): (Files, Work),
     about: (u64, Timings),
 ) {
-    tasks.spawn(follow_server(raft.clone(), context.clone(), signals.clone(), about));
-    tasks.spawn(watch_health(raft.clone(), signals.clone()));
-    tasks.spawn(stand_down(raft.clone(), context.clone()));
-    tasks.spawn(watch_disk_space(raft.clone(), context.clone(), signals.clone(), work));
-    tasks.spawn(save_peers(context.clone(), files, work));
+    tasks.spawn(vital::finite(
+        "Raft",
+        follow_server(raft.clone(), context.clone(), signals.clone(), about),
+    ));
+    tasks.spawn(vital::finite("Raft", watch_health(raft.clone(), signals.clone())));
+    tasks.spawn(vital::finite("Raft", stand_down(raft.clone(), context.clone())));
+    tasks.spawn(vital::finite(
+        "Raft",
+        watch_disk_space(raft.clone(), context.clone(), signals.clone(), work),
+    ));
+    tasks.spawn(vital::finite("Raft", save_peers(context.clone(), files, work)));
 }
 
 /// Keeps leadership and membership up to date.

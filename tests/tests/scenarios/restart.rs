@@ -316,3 +316,22 @@ fn tasks_survive_a_crash_at_any_moment_of_their_start() {
         );
     }
 }
+
+#[test]
+fn daemon_starts_again_when_it_has_lost_a_thread() {
+    let lab = Lab::started("lost-thread", 1);
+    let host = lab.host(1);
+    host.weft(&["run", "-d", "--name", "c", &lab.image(), "sleep", "1000000"]).ok();
+    let container = || host.cli("inspect -f {{.State.Pid}} c");
+    let (before, pid) = (container().ok(), host.pid());
+    let watches = format!("grep -q weft-kernel-wat /proc/{pid}/task/*/comm");
+    // The thread that watches the kernel ends when it may not poll its three descriptors.
+    host.sh(&format!(
+        "limit=$(prlimit -p {pid} -n -o SOFT --raw --noheadings); prlimit -p {pid} --nofile=2:
+         while {watches}; do ip link add x type bridge; ip link del x; done
+         prlimit -p {pid} --nofile=$limit:"
+    ))
+    .ok();
+    host.eventually("the thread runs again", 60, |host| host.sh(&watches).text());
+    host.eventually("the container was adopted", 30, |_| container().is(&before));
+}

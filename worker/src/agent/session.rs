@@ -182,9 +182,9 @@ impl<D: Dial> Session<D> {
                     acks.save(&self.cache, &self.assigned.borrow().1);
                 }
                 confirmed = heartbeats.confirm() => confirmed?,
-                _ = reports.changed() => self.send_reports(&pipe, &mut sent).await?,
-                _ = self.end.changed() => self.send_tunnel_report(&pipe).await?,
-                _ = self.reconcile_status.changed() => {}
+                Ok(()) = reports.changed() => self.send_reports(&pipe, &mut sent).await?,
+                Ok(()) = self.end.changed() => self.send_tunnel_report(&pipe).await?,
+                Ok(()) = self.reconcile_status.changed() => {}
                 changed = self.description.changed() => {
                     let next = self.description.borrow_and_update().clone();
                     hello.description.volumes.clone_from(&next.volumes);

@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use tokio::{sync::watch, task::JoinSet, time::timeout};
 use weft_model::{AttachmentId, object::Holder};
+use weft_proto::vital;
 
 use super::router::{self, Connection, RouterError};
 use super::{AttachmentManager, Intent, Progress, hold_id, sandbox::dns_key};
@@ -28,15 +29,15 @@ impl AttachmentManager {
             let ids: Vec<_> = store.borrow_and_update().keys().copied().collect();
             for id in ids.into_iter().filter(|id| driven.insert(*id)) {
                 let manager = Arc::clone(&self);
-                drivers.spawn(async move {
+                drivers.spawn(vital::finite("attachment", async move {
                     manager.drive(id).await;
                     id
-                });
+                }));
             }
             self.release_unknown(&mut assigned).await;
             tokio::select! {
-                _ = store.changed() => {}
-                _ = assigned.changed() => {}
+                Ok(()) = store.changed() => {}
+                Ok(()) = assigned.changed() => {}
                 _ = tick.tick() => {}
                 Some(ended) = drivers.join_next() => match ended {
                     Ok(id) => _ = driven.remove(&id),
@@ -104,8 +105,8 @@ impl AttachmentManager {
                 self.store.advance(id, Progress::Asking, None);
             }
             tokio::select! {
-                _ = assigned.changed() => {}
-                _ = store.changed() => {}
+                Ok(()) = assigned.changed() => {}
+                Ok(()) = store.changed() => {}
                 _ = tick.tick() => {}
             }
         }
@@ -155,9 +156,9 @@ impl AttachmentManager {
                 self.confirm_ready(id).await;
             }
             tokio::select! {
-                _ = assigned.changed() => {}
-                _ = status.changed() => {}
-                _ = store.changed() => {}
+                Ok(()) = assigned.changed() => {}
+                Ok(()) = status.changed() => {}
+                Ok(()) = store.changed() => {}
                 _ = tick.tick() => {}
             }
         }

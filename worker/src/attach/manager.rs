@@ -246,8 +246,8 @@ impl AttachmentManager {
                 }
                 tokio::select! {
                     changed = assigned.changed() => if changed.is_err() { return Ok(()) },
-                    _ = store.changed() => {}
-                    _ = errors.changed() => {}
+                    Ok(()) = store.changed() => {}
+                    Ok(()) = errors.changed() => {}
                 }
             }
         };

@@ -17,6 +17,7 @@ use weft_model::{
     object::HealthState,
     spec::{Health as Spec, HealthTest},
 };
+use weft_proto::vital;
 use weft_worker_runtime::{ContainerId, Error, ExecConfig, ExecIo, Runtime, Terminal};
 
 use crate::mutex::lock;
@@ -103,7 +104,13 @@ pub(crate) fn watch(
     let health = Health::unprobed(initial);
     let (sender, results) = watch::channel(Some(health.clone()));
     let checks = Checks { runtime: Arc::clone(runtime), id: id.clone(), args, spec: spec.clone() };
-    (results, Some(AbortOnDropHandle::new(tokio::spawn(checks.run(health, sender)))))
+    (
+        results,
+        Some(AbortOnDropHandle::new(tokio::spawn(vital::finite(
+            "health check",
+            checks.run(health, sender),
+        )))),
+    )
 }
 
 struct Checks {

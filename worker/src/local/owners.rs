@@ -6,6 +6,7 @@ use tokio::{sync::watch, task::JoinSet};
 use weft_model::{
     Command, Container, ContainerId, State, command::Force, object::Wanted, spec::Restart,
 };
+use weft_proto::vital;
 
 use super::{Leftovers, LocalEngine, live::Activity, owner};
 
@@ -72,7 +73,10 @@ impl Owners {
                 local.table.handle(id).update(|live| live.phase = Activity::Starting);
             }
             let (told, known) = watch::channel(newest);
-            self.set.spawn(owner::run(Arc::clone(local), id, known, leftovers.remove(&id)));
+            self.set.spawn(vital::finite(
+                "container",
+                owner::run(Arc::clone(local), id, known, leftovers.remove(&id)),
+            ));
             self.told.insert(id, told);
         }
         self.told.retain(|id, told| {

@@ -11,7 +11,7 @@ use std::{
 use tokio::task::JoinSet;
 use weft_model::{Command, ContainerId, NetworkId, Rejected, object::Holder};
 use weft_overlay::Mac;
-use weft_proto::{allocator::Allocator as _, v1};
+use weft_proto::{allocator::Allocator as _, v1, vital};
 
 use super::{CallError, LocalEngine, ProposeError, leases::Leased, store::Done};
 use crate::network::{desired::AssignmentIndex, drivers::PluginEndpoint};
@@ -151,7 +151,10 @@ impl LocalEngine {
                 changes.borrow_and_update().releases().map(|it| it.plugin.clone()).collect();
             for plugin in plugins {
                 if busy.insert(plugin.clone()) {
-                    jobs.spawn(Arc::clone(&self).release_or_pause(plugin));
+                    jobs.spawn(vital::finite(
+                        "network plugins",
+                        Arc::clone(&self).release_or_pause(plugin),
+                    ));
                 }
             }
             tokio::select! {

@@ -19,6 +19,7 @@ use weft_overlay::{
     kernel::firewall::{Chain, Syntax, legacy},
     names,
 };
+use weft_proto::vital;
 
 use firewalld::Firewalld;
 
@@ -103,7 +104,10 @@ impl Firewalls {
     pub(crate) fn start() -> Self {
         let (wanted, receiver) = watch::channel(Wanted::default());
         let (sender, status) = watch::channel(FirewallStatus::default());
-        let task = AbortOnDropHandle::new(tokio::spawn(keeper::run(receiver, sender)));
+        let task = AbortOnDropHandle::new(tokio::spawn(vital::finite(
+            "firewalls",
+            keeper::run(receiver, sender),
+        )));
         Self { wanted, status, dataplane: watch::Sender::default(), _task: task }
     }
 

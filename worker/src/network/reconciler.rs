@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 use weft_dns::{Server, files::Overrides};
 use weft_model::{State, object::Holder};
+use weft_proto::vital;
 
 use super::{defaults::Defaults, desired::LocalSandbox, faults::Faults, tunnel::LocalTunnel};
 use crate::{cluster::Assigned, host::resolv_conf::HostConf};
@@ -70,9 +71,10 @@ impl DataplaneReconciler {
         let (sandboxes, wanted) = watch::channel(adopted);
         let (status_sender, status) = watch::channel(ReconcileStatus::default());
         let (repairs, faults) = (Repairs::default(), kernel.faults());
-        let task = tokio::spawn(
+        let task = tokio::spawn(vital::endless(
+            "data plane",
             Loop { kernel, assigned, own, end, wanted, names, host, status_sender, repairs }.run(),
-        );
+        ));
         Self { _task: AbortOnDropHandle::new(task), sandboxes, status, faults }
     }
 

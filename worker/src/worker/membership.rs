@@ -9,7 +9,7 @@ use weft_model::{
     assignments::{AddressItem, Item, Key},
     object::NodeDescription,
 };
-use weft_proto::convert::status::COPY_HINT;
+use weft_proto::{convert::status::COPY_HINT, vital};
 use weft_worker_runtime as runtime;
 
 use super::Worker;
@@ -51,7 +51,10 @@ impl Worker {
         managers.set_identity(Some(membership.identity.clone()));
         self.join_by(dial, membership).await;
         let own = self.local.as_ref().map(|local| local.store.watch());
-        self.session.lock().await.spawn(moves::run(Arc::clone(&self.context), managers, own));
+        self.session.lock().await.spawn(vital::endless(
+            "volume moves",
+            moves::run(Arc::clone(&self.context), managers, own),
+        ));
     }
 
     /// Like [`Self::join`], with another connection type.
@@ -74,7 +77,7 @@ impl Worker {
         };
         let mut sessions = self.session.lock().await;
         sessions.shutdown().await;
-        sessions.spawn(session.run());
+        sessions.spawn(vital::endless("session", session.run()));
     }
 
     /// Ends the session, tells the managers that the daemon stops on purpose, and leaves a

@@ -9,6 +9,7 @@ use tokio::{sync::watch, task::JoinSet};
 use weft_dns::{RemoteNameFilter, Server, Synced, Zones};
 use weft_model::Assignments;
 use weft_overlay::Reconciler;
+use weft_proto::vital;
 use weft_worker_runtime::{
     self as runtime, Embedded, EmbeddedConfig, Holders, Phase, Runtime, volumes::Volumes,
 };
@@ -115,12 +116,12 @@ impl Worker {
             worker.attachments().run_gateway(attach::GatewayProcess::new(&config.run_dir));
         let history = worker.history().run(embedded, worker.assigned());
         let running = worker.running.get_mut();
-        running.spawn(history);
-        running.spawn(gateway);
-        running.spawn(housekeeping.run());
-        running.spawn(plugins.run());
-        running.spawn(volume_drivers.run());
-        running.spawn(crate::host::memory::trim_heaps());
+        running.spawn(vital::endless("history", history));
+        running.spawn(vital::endless("gateway", gateway));
+        running.spawn(vital::endless("images", housekeeping.run()));
+        running.spawn(vital::finite("plugins", plugins.run()));
+        running.spawn(vital::endless("volume drivers", volume_drivers.run()));
+        running.spawn(vital::endless("memory", crate::host::memory::trim_heaps()));
         Ok(worker)
     }
 
@@ -220,23 +221,30 @@ impl Worker {
         let attachments = AttachmentManager::new(store, backend, &context, is_local);
         let mut running = JoinSet::new();
         let host = Arc::clone(&context.host);
-        running.spawn(async move { host.follow().await });
-        running.spawn(Arc::clone(&context.drivers).run());
+        running.spawn(vital::endless("resolvers", async move { host.follow().await }));
+        running.spawn(vital::endless("network drivers", Arc::clone(&context.drivers).run()));
         if let Some(faults) = &context.reconciler.faults {
-            running.spawn(Arc::clone(faults).run());
+            running.spawn(vital::endless("faults", Arc::clone(faults).run()));
         }
         if let Some(local) = &local {
-            running.spawn(Arc::clone(local).follow_plugins());
-            running.spawn(Arc::clone(local).run(own_leftovers));
-            running.spawn(Arc::clone(local).apply_pending());
+            running.spawn(vital::endless("network plugins", Arc::clone(local).follow_plugins()));
+            running.spawn(vital::endless("containers", Arc::clone(local).run(own_leftovers)));
+            running.spawn(vital::finite("pending settings", Arc::clone(local).apply_pending()));
         }
-        running.spawn(Arc::clone(&keys).follow(told.clone(), context.reconciler.status()));
-        running.spawn(Arc::clone(&keys).follow_nat(session_status.subscribe()));
+        running.spawn(vital::endless(
+            "keys",
+            Arc::clone(&keys).follow(told.clone(), context.reconciler.status()),
+        ));
+        running
+            .spawn(vital::endless("NAT", Arc::clone(&keys).follow_nat(session_status.subscribe())));
         let links =
             |(kernel, run_dir)| Links { kernel, end: keys.end(), assigned: told.clone(), run_dir };
         let links = link_source.map(links);
-        running.spawn(tasks::run(Arc::clone(&context), Arc::clone(&reports), leftovers));
-        running.spawn(Arc::clone(&attachments).run());
+        running.spawn(vital::endless(
+            "tasks",
+            tasks::run(Arc::clone(&context), Arc::clone(&reports), leftovers),
+        ));
+        running.spawn(vital::endless("attachments", Arc::clone(&attachments).run()));
         Ok(Self {
             context,
             state_dir: state_dir.to_owned(),

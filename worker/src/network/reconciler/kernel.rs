@@ -178,8 +178,10 @@ impl HostKernel for LiveKernel {
 
     async fn changed(&mut self) {
         tokio::select! {
-            // If the thread has ended, the next reconciliation reports it.
-            _ = self.changes.next() => {}
+            is_watched = self.changes.next() => if !is_watched {
+                weft_proto::vital::report("kernel events");
+                std::future::pending().await
+            },
             () = self.process.ended() => {}
             () = self.edge.ended() => {}
             () = self.paths.changed() => {}

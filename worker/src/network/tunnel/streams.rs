@@ -29,6 +29,7 @@ use weft_model::{
     assignments::{Item, Key as ItemKey, RelayingItem},
 };
 use weft_overlay::wireguard::{Cipher, Client, Handover, Key, Status, TrafficKey};
+use weft_proto::vital;
 
 use crate::cluster::Assigned;
 
@@ -72,7 +73,10 @@ impl Streams {
             let paths = engine_status(&self.run_dir).await.and_then(|status| status.paths);
             for number in paths.into_iter().flat_map(|paths| paths.streams_wanted) {
                 if busy.insert(number) {
-                    attempts.spawn(self.clone().attempt(identity.clone(), number));
+                    attempts.spawn(vital::finite(
+                        "relay streams",
+                        self.clone().attempt(identity.clone(), number),
+                    ));
                 }
             }
             sleep(POLL).await;
