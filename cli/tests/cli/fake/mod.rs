@@ -281,7 +281,7 @@ serve!(ClusterService, fake, {
         JoinResponse { node_id: "n2".into(), role: role.into(), ..Default::default() }
     }
     fn leave(request: LeaveRequest) -> LeaveResponse {
-        LeaveResponse {}
+        LeaveResponse::default()
     }
     fn info(request: InfoRequest) -> InfoResponse {
         fake.state().info.clone()
