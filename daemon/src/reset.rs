@@ -32,7 +32,7 @@ const SYSTEMD: &str = "/run/systemd/system";
 const END_WITHIN: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(20);
 /// Files of the daemon in directories that may contain other files.
-const IN_STATE_DIR: [&str; 22] = [
+const IN_STATE_DIR: [&str; 23] = [
     "assignments",
     "assignments.changes",
     "assignments.changes.new",
@@ -48,6 +48,7 @@ const IN_STATE_DIR: [&str; 22] = [
     "lock",
     "member.copy",
     "member.copy.new",
+    "member.left",
     "member.json",
     "member.json.new",
     "member.new",
