@@ -123,9 +123,6 @@ impl Inner {
         }
         let mut state = State::clone(&self.state.borrow());
         let (mut entries, mut answers) = (Vec::new(), Vec::new());
-        let rewind = |state: &State| Ok(Vec::from_iter(state.rewind_to(time(SystemTime::now()))));
-        entries
-            .extend(decide(&mut state, None, Box::new(rewind)).ok().and_then(|(_, entry)| entry));
         for Waiting { request, choose, tell } in waiting {
             let answer = decide(&mut state, request, choose).map(|(applied, entry)| {
                 entries.extend(entry);
@@ -183,7 +180,7 @@ fn decide(
     Ok((applied, Some(entry)))
 }
 
-/// Converts a time of the node's clock.
+/// Converts a time of the node's clock. The state never lets time go backwards.
 pub(crate) fn time(at: SystemTime) -> Time {
     Time::default() + at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default()
 }
