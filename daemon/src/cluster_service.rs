@@ -109,7 +109,7 @@ impl ClusterService for ClusterApi {
         let (asked, request) = (request.get_ref().clone(), request.into_inner());
         let made = run_to_completion(async move {
             if request.force_new_cluster {
-                recovery::force_new_cluster(&node).await
+                recovery::force_new_cluster(&node, &request).await
             } else {
                 let init = lifecycle::init(&node, request.clone());
                 let (made, warnings) =
@@ -138,9 +138,9 @@ impl ClusterService for ClusterApi {
         let request = request.into_inner();
         let force = request.force;
         let left = async {
-            let notices = lifecycle::volumes_leaving(&node, force)?;
-            run_to_completion(async move { lifecycle::leave(&node, force).await }).await?;
-            Ok(LeaveResponse { notices })
+            let warnings =
+                run_to_completion(async move { lifecycle::leave(&node, force).await }).await?;
+            Ok(LeaveResponse { warnings })
         };
         self.retries.once(&request.request_id, &request, left).await.map(Response::new)
     }

@@ -11,19 +11,20 @@ use weft_identity::seal;
 use weft_manager::{
     backup::{Backup, BackupError},
     ca::{Authority, join_token},
+    clock::model_time,
     manager::Manager,
 };
 use weft_model::{State, object::PUBLIC_ADDRESSES, schema::release, spec::Role};
 use weft_proto::{
     convert::status::{hinted, locked},
     v1::{
-        FollowRequest, FollowResponse, InitResponse, RestoreRequest, RestoreResponse,
+        FollowRequest, FollowResponse, InitRequest, InitResponse, RestoreRequest, RestoreResponse,
         recovery_service_server::RecoveryService,
     },
 };
 
 use super::{
-    addresses::asked,
+    addresses::{Asked, OwnAddresses, asked},
     datakeys::DataKeys,
     lifecycle::{
         Prepared, check_free, create_manager, keep_keys, manager_identity, prepare, refused_start,
@@ -40,10 +41,14 @@ const CLOSING: Duration = Duration::from_secs(10);
 const ELECTION: Duration = Duration::from_secs(4);
 
 /// Makes this manager the only one of its cluster after all others are lost.
-pub(super) async fn force_new_cluster(node: &Arc<Node>) -> Result<InitResponse, Status> {
+pub(super) async fn force_new_cluster(
+    node: &Arc<Node>,
+    request: &InitRequest,
+) -> Result<InitResponse, Status> {
     let _changing = node.changing.lock().await;
     let joined = node.joined().ok_or_else(|| not_available(node))?;
-    let member = joined.member();
+    let mut member = joined.member();
+    readdress(node, &mut member, asked!(request))?;
     let refuse = |what: &str, hint: &str| Err(hinted(Code::FailedPrecondition, what, Some(hint)));
     if let Some(manager) = node.manager() {
         let status = manager.store().status();
@@ -98,8 +103,34 @@ pub(super) async fn force_new_cluster(node: &Arc<Node>) -> Result<InitResponse, 
     };
     let state = manager.view();
     node.set_manager(Some(manager));
+    member.managers.push(member.announced().address);
+    node.update_member(&joined, |saved| saved.clone_from(&member))
+        .map_err(|error| failed("failed to save the address of this node", &error))?;
+    node.refresh_description(&joined).await;
+    // The address may be new, and a manager that was being demoted knows only the others.
+    node.worker().follow(vec![member.announced().address]);
     tracing::info!(cluster = %member.cluster, "this node is now the only manager of the cluster");
     answer(&member, &state)
+}
+
+/// Gives a member the addresses that the user asks for, unless it has them. The cluster port stays.
+fn readdress(node: &Node, member: &mut Member, asked: Asked<'_>) -> Result<(), Status> {
+    if [asked.advertise, asked.data_path, asked.public].iter().all(|text| text.is_empty()) {
+        return Ok(());
+    }
+    let bound = node.listen_address();
+    let own =
+        OwnAddresses::choose(Asked { listen: "", ..asked }, bound, Some(member.address.ip()))?;
+    let address = own.local.address;
+    if !bound.ip().is_unspecified() && bound.ip() != address.ip() {
+        let what = format!("invalid --advertise-addr {address}: this node only listens on {bound}");
+        return Err(invalid(what, "omit the option to keep the address"));
+    }
+    // A public address that the node has learned is not given again.
+    if own.local != member.local() || !own.public.is_none() {
+        own.replace_in(member);
+    }
+    Ok(())
 }
 
 fn answer(member: &Member, state: &State) -> Result<InitResponse, Status> {
@@ -152,11 +183,29 @@ pub(super) async fn restore(
         manager_identity(&authority, id, cluster.spec.certificate_expiry, SystemTime::now())?;
     let member = own.member(id, cluster.id, number, Role::Manager);
     keep_keys(node, DataKeys::new(cluster.spec.autolock, cluster.meta.version))?;
+    let warnings = regained_access(&state);
     create_manager(node, member, identity, listener, async |config| {
         Manager::restore(config, state).await
     })
     .await?;
-    Ok(RestoreResponse { node_id: id.to_string(), cluster_id: cluster.id.to_string() })
+    Ok(RestoreResponse { node_id: id.to_string(), cluster_id: cluster.id.to_string(), warnings })
+}
+
+/// Names what has access according to a backup, which lacks the revocations that came after it.
+fn regained_access(state: &State) -> Vec<String> {
+    let now = model_time(SystemTime::now());
+    let clients = state.clients().filter(|it| it.revoked.is_none() && it.expires > now).count();
+    let devices = state.devices().filter(|(_, it)| !it.removed && !it.has_expired(now)).count();
+    let kinds = [
+        (clients > 0, "client certificates", "weft cluster client-cert --ls"),
+        (devices > 0, "devices", "weft device ls"),
+        (state.nodes().count() > 1, "nodes", "weft node ls"),
+        (true, "join tokens", "weft cluster join-token --ls worker, and manager"),
+    ];
+    let warnings = kinds.into_iter().filter(|(any, ..)| *any).map(|(_, kind, list)| {
+        format!("{kind} that lost their access after the backup have it again, and newer ones have none; check: {list}")
+    });
+    warnings.collect()
 }
 
 /// Service through which a leader contacts nodes that may belong to earlier managers.

@@ -17,7 +17,9 @@ use tonic::Status;
 use weft_manager_controller::ids::IdSource;
 use weft_model::{
     Cluster, ClusterId, Command, Named, NodeId, Proposal, Rejected, State, Time, command::NewNode,
+    object::ClientCertificate,
 };
+use weft_proto::vital;
 
 use crate::{
     config::ManagerConfig,
@@ -160,6 +162,13 @@ impl Manager {
         let state =
             self.current().await.map_err(|status| StartError::Alone(status.message().into()))?;
         self.write(recovery::single_manager_commands(&state, self.node(), address)).await?;
+        // The changes that were lost may have issued certificates, and revoked them.
+        if state.client(ClientCertificate::UNLISTED).is_none() {
+            let certificate = ClientCertificate::revocation_of_unlisted(self.core.clock.now());
+            if let Err(error) = self.core.write(vec![Command::NoteClient { certificate }]).await {
+                tracing::warn!(error = error.message(), "failed to revoke unlisted certificates");
+            }
+        }
         Ok(self)
     }
 
@@ -170,7 +179,7 @@ impl Manager {
         let transport = RaftTransport::new(config.number, channels.clone());
         let backend = Backend::Disk(config.dir.clone());
         let manager = Self::assemble(config, channels, backend, transport).await?;
-        manager.spawn(recovery::notify_nodes(Arc::clone(&manager.core)));
+        manager.spawn(vital::finite("recovery", recovery::notify_nodes(Arc::clone(&manager.core))));
         Ok(manager)
     }
 
@@ -195,10 +204,13 @@ impl Manager {
         let weak = Arc::downgrade(&core);
         core.channels.follow(Box::new(move || Some(weak.upgrade()?.store.view())));
         let mut tasks = JoinSet::new();
-        tasks.spawn(leader::follow(Arc::clone(&core)));
-        tasks.spawn(Arc::clone(&core).signal_restrictions());
+        tasks.spawn(vital::finite("leader", leader::follow(Arc::clone(&core))));
+        tasks.spawn(vital::finite("restrictions", Arc::clone(&core).signal_restrictions()));
         let shared = Arc::clone(&core);
-        tasks.spawn(async move { shared.history.record(&shared.store).await });
+        tasks.spawn(vital::finite(
+            "watches",
+            async move { shared.history.record(&shared.store).await },
+        ));
         Ok(Self { core, tasks: Arc::new(Mutex::new(tasks)) })
     }
 

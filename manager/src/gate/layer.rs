@@ -32,6 +32,7 @@ use super::{
     },
     managers, relay, rule_of,
     rules::FOLLOW,
+    unlisted,
 };
 use crate::{
     manager::{Manager, ManagerSlot},
@@ -165,6 +166,9 @@ impl AuthorizationLayer {
         let manager = manager.as_deref();
         let sender = sender_of(&mut request, manager).map_err(answer)?;
         let demotion = self.check_manager(rule, &sender, manager).await.map_err(answer)?;
+        if let Some(manager) = manager {
+            unlisted::record(manager, &sender.origin.credential).await;
+        }
         let caller = match (rule.place, manager) {
             (CallTarget::Leader, Some(manager)) => {
                 self.by_certificate(rule, &sender, Some(manager)).map_err(answer)?;
@@ -203,7 +207,11 @@ impl AuthorizationLayer {
             (CallTarget::Manager | CallTarget::Node, Some(manager)) => {
                 match self.by_state(rule, &sender, manager) {
                     // The state of the past may not have the leader that sends the rest of the log.
-                    Err(_) if rule.path == super::rules::RAFT_CALL && is_replaying(manager) => {
+                    // A demoted manager may be needed for the majority that removes its vote.
+                    Err(_)
+                        if rule.path == super::rules::RAFT_CALL
+                            && (is_replaying(manager) || has_vote(manager, &sender)) =>
+                    {
                         self.by_certificate(rule, &sender, Some(manager))
                     }
                     judged => judged,
@@ -291,6 +299,12 @@ impl AuthorizationLayer {
         sender: &Sender,
         manager: &Manager,
     ) -> Result<Caller, Status> {
+        // No state is newer than the leader's. A certificate that seems so is from a wrong clock,
+        // or from the time that a restore has dropped.
+        let sender = &Sender {
+            origin: Origin { credential: sender.origin.credential.undated(), ..sender.origin },
+            forwarder: sender.forwarder.as_ref().map(Credential::undated),
+        };
         if let Ok(caller) = self.by_state(rule, sender, manager) {
             return Ok(caller);
         }
@@ -467,6 +481,13 @@ fn sender_of(request: &mut Request<Body>, manager: Option<&Manager>) -> Result<S
     let asked = manager.map(Manager::node);
     let origin = Origin { credential, source, asked, detour: false };
     Ok(Sender { origin, forwarder: None })
+}
+
+/// Returns whether the sender is a voter in this manager's log, whatever its role in the state.
+fn has_vote(manager: &Manager, sender: &Sender) -> bool {
+    let state = manager.view();
+    let node = sender.origin.credential.manager().and_then(|id| state.node(id));
+    node.is_some_and(|node| manager.store().voters().iter().any(|it| it.number == node.number))
 }
 
 /// Returns whether a new store has yet to receive the entry that added it.
