@@ -311,6 +311,9 @@ fn quorum(
         joint: status.joint,
         condemned: status.condemned.map(|refusal| refusal.to_string()),
         no_room: manager.store().no_room(),
+        full_disks: (state.nodes().filter(|node| node.in_touch() && node.description.disk_full))
+            .map(|node| node.description.hostname.clone())
+            .collect(),
         full: nearly_full(state),
     }
 }

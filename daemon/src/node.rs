@@ -28,6 +28,7 @@ use weft_model::{
     object::{NodeAddresses, NodeDescription, NodePlugin},
 };
 use weft_proto::v1::LeaveClusterRequest;
+use weft_worker::diagnostics::doctor::gather::is_full;
 use weft_worker::{Worker, host::facts};
 
 use super::{
@@ -218,6 +219,7 @@ impl Node {
             input_firewall: self.passed_firewall().unwrap_or_default().to_owned(),
             closed: closure.closed,
             no_vxlan: closure.no_vxlan,
+            disk_full: is_full(&self.settings.state_dir) || is_full(&self.worker.volumes().disk()),
             stopped: false,
         })
     }

@@ -47,6 +47,7 @@ pub fn description(number: u8) -> NodeDescription {
         input_firewall: String::new(),
         closed: false,
         no_vxlan: false,
+        disk_full: false,
         stopped: false,
         private: None,
     }

@@ -153,6 +153,14 @@ fn network(network: &v1::Network, tasks: usize) -> Network {
     Network { id: network.id.clone(), name: spec.name, driver, subnets: subnets.join(", "), tasks }
 }
 
+/// Returns the problem of a reachable node whose disk is full.
+pub fn full_disk(node: &v1::Node) -> Option<Problem> {
+    (node.disk_full && node.state() == v1::NodeState::Ready).then(|| Problem {
+        text: format!("the disk of node {} is full", node.hostname),
+        hint: format!("weft --node {} system df", node.hostname),
+    })
+}
+
 fn node_problem(node: &v1::Node) -> Option<Problem> {
     let name = &node.hostname;
     let votes =
@@ -164,6 +172,8 @@ fn node_problem(node: &v1::Node) -> Option<Problem> {
         format!("node {name} is {}{span}: {}", docker::node::state(node.state()), node.message)
     } else if !node.manager.as_ref().is_none_or(votes) {
         format!("manager {name} does not vote")
+    } else if node.disk_full {
+        return full_disk(node);
     } else {
         return None;
     };

@@ -101,7 +101,10 @@ async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Resu
     let own = own.map(|answer| answer.into_inner().node_id).unwrap_or_default();
     let trunc = Trunc::unless(args.no_trunc);
     let rows: Vec<_> = nodes.iter().map(|node| docker::node::row(node, &own, trunc)).collect();
-    list::print(docker::node::COLUMNS, &rows, style(args), context.out)
+    list::print(docker::node::COLUMNS, &rows, style(args), context.out)?;
+    let full =
+        nodes.iter().filter(|_| !args.quiet).filter_map(weft_operations::overview::full_disk);
+    print_notices(&Vec::from_iter(full.map(|it| format!("{}; see: {}", it.text, it.hint))), context)
 }
 
 async fn inspect_nodes(

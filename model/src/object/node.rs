@@ -128,6 +128,9 @@ pub struct NodeDescription {
     /// Whether the node is closed, and test packets to its VXLAN port are lost, too.
     #[serde(default, skip_serializing_if = "is_default")]
     pub no_vxlan: bool,
+    /// Whether the disk with the node's state or volumes is out of space or inodes, or nearly so.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub disk_full: bool,
     /// Whether the daemon was stopped on purpose and has left its containers running. Releases that
     /// skip this field treat the node as any silent one, so it does not prevent a downgrade.
     #[serde(default, skip_serializing_if = "is_default")]

@@ -335,6 +335,7 @@ fn as_in_0_1_0(description: &NodeDescription) -> NodeDescription {
         input_firewall: String::new(),
         closed: false,
         no_vxlan: false,
+        disk_full: false,
         stopped: false,
         ..description.clone()
     }

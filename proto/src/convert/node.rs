@@ -102,6 +102,7 @@ pub fn node(node: &Node, manager: Option<v1::ManagerStatus>) -> v1::Node {
         private_addr: private_addr(description),
         closed: description.closed,
         no_vxlan: description.no_vxlan,
+        disk_full: description.disk_full,
         os: description.os.clone(),
         architecture: description.architecture.clone(),
         engine_version: description.engine_version.clone(),
@@ -176,6 +177,7 @@ pub fn description(description: &NodeDescription) -> v1::NodeDescription {
         input_firewall,
         closed,
         no_vxlan,
+        disk_full,
         // Only the leader sets this.
         stopped: _,
     } = description.clone();
@@ -206,6 +208,7 @@ pub fn description(description: &NodeDescription) -> v1::NodeDescription {
         input_firewall,
         closed,
         no_vxlan,
+        disk_full,
     }
 }
 
@@ -244,6 +247,7 @@ pub fn description_of(wire: &v1::NodeDescription) -> Result<NodeDescription, Inv
         input_firewall,
         closed,
         no_vxlan,
+        disk_full,
     } = wire.clone();
     let clean = hostname.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b));
     if hostname.is_empty() || hostname.len() > HOSTNAME_MAX || !clean {
@@ -304,6 +308,7 @@ pub fn description_of(wire: &v1::NodeDescription) -> Result<NodeDescription, Inv
         input_firewall: word(Field::Firewall, &input_firewall)?,
         closed,
         no_vxlan,
+        disk_full,
         unavailable_ports: ports
             .map(|port| word(Field::UnavailablePort, port))
             .collect::<Result<_, _>>()?,
@@ -365,6 +370,7 @@ mod tests {
             input_firewall: "ufw".to_owned(),
             closed: true,
             no_vxlan: true,
+            disk_full: true,
             stopped: false,
         }
     }

@@ -194,3 +194,23 @@ fn worker_with_a_stalled_disk_stays_ready() {
     drop(frozen);
     stalled.container("web");
 }
+
+#[test]
+fn full_disk_of_a_worker_shows_on_the_manager_and_allows_a_live_backup() {
+    let lab = Lab::new("disk-worker", 2);
+    let (manager, worker) = (lab.host(1), lab.host(2));
+    worker.sh(&EXT4.replace("DIR", &state(worker)).replace("SIZE", SIZE)).ok();
+    lab.hosts().for_each(Host::start);
+    lab.found(1, 1);
+    worker.cli("volume create data").ok();
+    fill(worker);
+    let backup = "--node n2 volume backup data -o /dev/null";
+    manager.cli(backup).refused(1, &["--live"]);
+    manager.cli(&format!("{backup} --live")).ok();
+    for command in ["node ls 2>&1 >/dev/null", "top", "doctor"] {
+        eventually(&format!("{command} names the node"), PATIENCE, || {
+            super::secrets::shell(&lab, 1, &format!("weft {command} || true"))
+                .has("disk of node n2 is full")
+        });
+    }
+}

@@ -4,10 +4,13 @@ mod backup;
 mod restore;
 mod users;
 
+use std::{io, sync::Arc};
+
 use futures::StreamExt as _;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Response, Status, Streaming};
+use weft_model::error::chain;
 use weft_proto::{
     convert::status::hinted,
     v1::{self, volume_backup_service_server::VolumeBackupService},
@@ -48,7 +51,22 @@ async fn on_volumes<T: Send + 'static>(
     blocking(move || work(&volumes)).await?.map_err(super::volumes::status)
 }
 
-async fn discard(scratch: std::sync::Arc<Scratch>) -> Result<(), Status> {
+/// `without_space` is the hint for a full disk.
+async fn scratch(sources: &Sources, without_space: &str) -> Result<Arc<Scratch>, Status> {
+    let volumes = Volumes::new(&sources.state_dir);
+    blocking(move || volumes.scratch()).await?.map(Arc::new).map_err(|error| match &error {
+        volumes::Error::Io { source, .. } if is_full(source) => {
+            hinted(Code::FailedPrecondition, chain(&error), Some(without_space))
+        }
+        _ => super::volumes::status(error),
+    })
+}
+
+fn is_full(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
+async fn discard(scratch: Arc<Scratch>) -> Result<(), Status> {
     blocking(move || drop(scratch)).await
 }
 
@@ -56,7 +74,7 @@ async fn discard(scratch: std::sync::Arc<Scratch>) -> Result<(), Status> {
 fn status(error: &Error, without_space: &str) -> Status {
     let (code, hint) = match error {
         Error::NoSpace { .. } | Error::NoInodes { .. } => (Code::FailedPrecondition, without_space),
-        Error::File { cause, .. } if cause.kind() == std::io::ErrorKind::StorageFull => {
+        Error::File { cause, .. } | Error::Index(cause) if is_full(cause) => {
             (Code::FailedPrecondition, without_space)
         }
         Error::Changing { .. } => (Code::Aborted, "stop it, or use --live"),

@@ -76,6 +76,7 @@ objects! {
         "PrivateAddr" private_addr: String [omitempty],
         "Closed" closed: bool,
         "NoPlainOverlays" no_vxlan: bool,
+        "DiskFull" disk_full: bool [omitempty],
     }
 
     pub struct ManagerStatus {
@@ -109,6 +110,7 @@ impl Node {
             private_addr,
             closed,
             no_vxlan,
+            disk_full,
             manager,
             tunnel,
             number: _,
@@ -138,6 +140,7 @@ impl Node {
                 private_addr: host(&private_addr).into(),
                 closed,
                 no_vxlan,
+                disk_full,
             },
             manager: manager.map(ManagerStatus::new),
             tunnel: tunnel.map(|tunnel| Tunnel::new(&tunnel, links)),

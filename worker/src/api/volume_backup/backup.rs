@@ -4,7 +4,6 @@
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::pin::pin;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
@@ -16,12 +15,13 @@ use weft_worker_runtime::{Suspended, events};
 use weft_worker_transfer::archive::{self, Compression, Manifest};
 use weft_worker_transfer::{Error, Mirror, Pass, Progress, is_settled, measure};
 
-use super::{discard, on_volumes, status, users};
+use super::{discard, on_volumes, scratch, status, users};
 use crate::api::{Sources, blocking, internal, parts::PART, refusal};
 
 const REPORT_EVERY: Duration = Duration::from_millis(200);
 const COPYING: &str = "Copying";
 const PACKING: &str = "Packing";
+const WITHOUT_SPACE: &str = "a backup needs room for a copy of the volume, unless it is --live";
 
 type Sender = mpsc::Sender<Result<v1::BackupVolumeResponse, Status>>;
 
@@ -74,7 +74,7 @@ impl Backup {
         if self.mode == BackupMode::Live {
             return self.pack(self.volume.mountpoint.clone()).await;
         }
-        let scratch = Arc::new(on_volumes(&self.sources, Volumes::scratch).await?);
+        let scratch = scratch(&self.sources, WITHOUT_SPACE).await?;
         let packed = match self.copy(&scratch).await {
             Ok(()) => self.pack(scratch.data()).await,
             failed => failed,
@@ -177,8 +177,7 @@ impl Backup {
         let mut work = pin!(blocking(move || work(&progress)));
         loop {
             if let Ok(result) = tokio::time::timeout(REPORT_EVERY, &mut work).await {
-                let hint = "a backup needs room for a copy of the volume, unless it is --live";
-                return result?.map_err(|error| status(&error, hint));
+                return result?.map_err(|error| status(&error, WITHOUT_SPACE));
             }
             if self.client.is_closed() {
                 self.progress.cancel();

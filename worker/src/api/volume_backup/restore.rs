@@ -7,11 +7,13 @@ use tonic::{Code, Status, Streaming};
 use weft_model::spec::check_volume_name;
 use weft_proto::convert::status::hinted;
 use weft_proto::v1;
-use weft_worker_runtime::volumes::{self, Scratch, Volumes};
+use weft_worker_runtime::volumes::{self, Scratch};
 use weft_worker_transfer::{Error, Pipe, Progress, archive::Reader, pipe};
 
-use super::{discard, on_volumes, status, users};
+use super::{discard, on_volumes, scratch, status, users};
 use crate::api::{Sources, blocking};
+
+const WITHOUT_SPACE: &str = "free some space, or choose another node with --node";
 
 pub(super) async fn run(
     sources: Sources,
@@ -24,8 +26,8 @@ pub(super) async fn run(
     })?;
     check_unused(&sources, &name).await?;
     let checked = name.clone();
-    let prepare = move |all: &Volumes| all.check_replaceable(&checked).and_then(|()| all.scratch());
-    let scratch = Arc::new(on_volumes(&sources, prepare).await?);
+    on_volumes(&sources, move |all| all.check_replaceable(&checked)).await?;
+    let scratch = scratch(&sources, WITHOUT_SPACE).await?;
     let (archive, input, _) = pipe();
     // After an error of the stream, the archive is incomplete.
     let _feeder = AbortOnDropHandle::new(tokio::spawn(async move {
@@ -51,8 +53,8 @@ async fn replace(
         let reader = Reader::new(archive)?;
         Ok((reader.manifest().labels.clone(), reader.unpack(&directory, &progress)?))
     };
-    let hint = "free some space, or choose another node with --node";
-    let (mut labels, counts) = blocking(unpack).await?.map_err(|error| status(&error, hint))?;
+    let (mut labels, counts) =
+        blocking(unpack).await?.map_err(|error| status(&error, WITHOUT_SPACE))?;
     // It would let `volume prune` remove the volume.
     labels.remove(volumes::ANONYMOUS);
     let _held = sources.embedded()?.hold_starts(&name).await;

@@ -300,6 +300,8 @@ pub struct Quorum {
     pub joint: bool,
     /// Free and required bytes, if the store is short of disk space.
     pub no_room: Option<(u64, u64)>,
+    /// Names of the reachable nodes whose disks are full.
+    pub full_disks: Vec<String>,
     /// Networks with few free addresses: network, free, total.
     pub full: Vec<(String, u128, u128)>,
 }

@@ -40,6 +40,16 @@ const CAPABILITIES: [(caps::Capability, &str); 4] = [
     (caps::Capability::CAP_DAC_OVERRIDE, "CAP_DAC_OVERRIDE"),
 ];
 
+/// Returns whether the disk of a directory has too little room for the state of a node.
+pub fn is_full(directory: &Path) -> bool {
+    // A total of 0 means that there is no fixed limit.
+    nix::sys::statvfs::statvfs(directory).is_ok_and(|disk| {
+        let free = disk.blocks_available().saturating_mul(disk.fragment_size());
+        (disk.blocks() > 0 && free < STATE_ROOM)
+            || (disk.files() > 0 && disk.files_available() == 0)
+    })
+}
+
 #[derive(Clone, Debug)]
 pub struct Query {
     pub state_dir: Option<PathBuf>,

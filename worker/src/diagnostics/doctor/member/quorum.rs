@@ -105,6 +105,14 @@ pub(super) fn quorum(quorum: &Quorum) -> Vec<Finding> {
     if quorum.away.is_empty() {
         findings.push(Finding::ok("nodes", "all are reachable"));
     }
+    findings.extend(quorum.full_disks.iter().map(|name| {
+        Finding::problem(
+            "nodes",
+            format!("the disk of node {name} is full"),
+            "its containers may fail to write, and new ones to start",
+            format!("weft --node {name} system df; on {name}: df -h; df -i"),
+        )
+    }));
     findings.extend(quorum.full.iter().map(|(name, free, all)| {
         let why = "tasks without an address stay pending";
         let text = format!("network {name} has {free} of {all} addresses free");
