@@ -22,6 +22,7 @@ use crate::{
     },
     commands::{self, Context, Terminal, contexts, shell},
     error::{CliError, Result},
+    output::closed::IfClosed,
     parse::{self, DaemonFlags, ParseError},
 };
 
@@ -66,7 +67,9 @@ pub fn run(argv: &[OsString], daemon: DaemonFlags) -> Result<Option<HostCommand>
             let mut connection = cli.connection.into();
             contexts::apply(cli.context, &mut connection)?;
             let typed = parse::typed(argv);
-            return block_on(async |context| execute(command, connection, typed, context).await);
+            return with_streams(IfClosed::of(&command), async |context| {
+                execute(command, connection, typed, context).await
+            });
         }
     }
     Ok(None)
@@ -116,19 +119,26 @@ async fn execute(
 /// Runs a command on this thread, where it may block on a slow reader of its output. A worker thread
 /// keeps the connection alive.
 pub fn block_on<T>(command: impl AsyncFnOnce(&mut Context<'_>) -> Result<T>) -> Result<T> {
+    with_streams(IfClosed::Finish, command)
+}
+
+fn with_streams<T>(
+    if_closed: IfClosed,
+    command: impl AsyncFnOnce(&mut Context<'_>) -> Result<T>,
+) -> Result<T> {
     let runtime = runtime(Builder::new_multi_thread().worker_threads(1))?;
-    let (mut out, mut err) = (io::stdout(), io::stderr());
+    let (out, err) = (io::stdout(), io::stderr());
     let terminal = Terminal { out: out.is_terminal(), err: err.is_terminal() };
     let result = runtime.block_on(command(&mut Context {
-        out: &mut out,
-        err: &mut err,
+        out: &mut if_closed.stream(out),
+        err: &mut if_closed.stream(err),
         terminal,
         now: jiff::Timestamp::now,
         docker_config: ConfigFile::of_user(),
     }));
     // A thread may still be blocked on reading standard input.
     runtime.shutdown_background();
-    result
+    if_closed.judge(result)
 }
 
 /// Starts a runtime with I/O and timers.
@@ -140,7 +150,7 @@ pub fn runtime(builder: &mut Builder) -> Result<Runtime> {
 pub fn finish(result: Result) -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
-        // A closed pipe, as with `head`, is not an error.
+        // The command only reads, or has done its work: see `IfClosed`.
         Err(error) if error.is_closed_output() => ExitCode::SUCCESS,
         Err(error) => {
             error.report(&mut io::stderr().lock());

@@ -1,6 +1,6 @@
 //! `weft volume ...`
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use weft_docker_types::values;
@@ -111,6 +111,13 @@ pub struct VolumeBackupArgs {
     pub quiet: bool,
     #[arg(value_name = "VOLUME")]
     pub volume: String,
+}
+
+impl VolumeBackupArgs {
+    /// Returns `None` for standard output.
+    pub fn file(&self) -> Option<&Path> {
+        self.output.as_deref().filter(|path| *path != Path::new("-"))
+    }
 }
 
 #[derive(Debug, Args)]

@@ -65,19 +65,19 @@ impl OutputFile {
         self.paths.is_some()
     }
 
+    /// Replaces the former file. After a power cut, one of the two is there, and whole.
     pub(super) fn finish(&self) -> io::Result<()> {
-        self.paths.as_ref().map_or(Ok(()), |(unfinished, target)| fs::rename(unfinished, target))
-    }
-
-    /// Like [`Self::finish`], and the file survives a power cut.
-    pub(super) fn finish_synced(&self) -> io::Result<()> {
-        let Some((_, target)) = &self.paths else { return Ok(()) };
+        let Some((unfinished, target)) = &self.paths else { return Ok(()) };
         self.file.sync_all()?;
-        self.finish()?;
-        // A directory may be unreadable, or on a file system that cannot sync one.
-        let _ = File::open(target.with_file_name(".")).and_then(|directory| directory.sync_all());
-        Ok(())
+        rename_synced(unfinished, target)
     }
+}
+
+pub(super) fn rename_synced(from: &Path, to: &Path) -> io::Result<()> {
+    fs::rename(from, to)?;
+    // A directory may be unreadable, or on a file system that cannot sync one.
+    let _ = File::open(to.with_file_name(".")).and_then(|directory| directory.sync_all());
+    Ok(())
 }
 
 impl Drop for OutputFile {

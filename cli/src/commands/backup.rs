@@ -1,7 +1,7 @@
 //! `weft cluster backup` and `weft cluster restore`.
 
 use std::{
-    io::Read as _,
+    io::{self, Read as _, Write as _},
     path::{Path, PathBuf},
 };
 
@@ -9,7 +9,11 @@ use weft_client::{Client, once, text_file};
 use weft_identity::seal;
 use weft_proto::{convert::cluster::BACKUP_PART_BYTES, v1};
 
-use super::{Context, autolock};
+use super::{
+    Context,
+    archive_file::{OutputFile, rename_synced},
+    autolock,
+};
 use crate::{
     args::cluster::{BackupArgs, RestoreArgs},
     error::{CliError, Result},
@@ -28,20 +32,17 @@ pub(super) async fn backup(
         file.extend(part.data);
         key = part.key;
     }
-    let to_output = args.file == Path::new("-");
-    // Devices and pipes are written to, regular files are replaced.
-    let special = to_output || std::fs::metadata(&args.file).is_ok_and(|found| !found.is_file());
-    if !key.is_empty() {
-        store_key(&key, (!special).then_some(&args.file), context)?;
+    if !is_stream(&args.file) {
+        store(&args.file, &file, &key, context)?;
+    } else {
+        if !key.is_empty() {
+            writeln!(context.err, "A restore needs this key: {key}")?;
+        }
+        if args.file == Path::new("-") {
+            return Ok(context.out.write_all(&file).and_then(|()| context.out.flush())?);
+        }
+        std::fs::write(&args.file, &file).map_err(unwritten(&args.file))?;
     }
-    if to_output {
-        return Ok(context.out.write_all(&file)?);
-    }
-    let written = match special {
-        true => std::fs::write(&args.file, &file),
-        false => weft_proto::file::replace(&args.file, &file),
-    };
-    written.map_err(|source| CliError::io(args.file.display(), source))?;
     let about = match seal::is_sealed(&file) {
         true if !key.is_empty() => "It is encrypted: store it and its key in different places.",
         true => {
@@ -63,7 +64,7 @@ pub(super) async fn restore(
     let failed = |source| CliError::io(&what, source);
     let mut file = Vec::new();
     match args.file == Path::new("-") {
-        true => std::io::stdin().read_to_end(&mut file).map_err(failed)?,
+        true => io::stdin().read_to_end(&mut file).map_err(failed)?,
         false => std::fs::File::open(&args.file)
             .and_then(|mut from| from.read_to_end(&mut file))
             .map_err(failed)?,
@@ -84,7 +85,7 @@ pub(super) async fn restore(
         let opens = |text: &String| {
             seal::key_of_text(text).is_some_and(|key| seal::open(&key, seal::BACKUP, &file).is_ok())
         };
-        let stored = text_file::read(&key_file(&args.file)).ok().filter(opens);
+        let stored = key_files(&args.file).iter().flat_map(|it| text_file::read(it)).find(opens);
         first.unlock_key = stored.map_or_else(|| autolock::read_key(context), Ok)?;
     }
     first.advertise_addr = args.addresses.advertise_addr;
@@ -99,19 +100,35 @@ pub(super) async fn restore(
     ))
 }
 
-/// Returns the path of the key of a backup that has its own.
-fn key_file(backup: &Path) -> PathBuf {
-    let mut path = backup.as_os_str().to_owned();
-    path.push(".key");
-    path.into()
+/// Returns whether a backup goes to a device or a pipe, instead of replacing a regular file.
+pub(crate) fn is_stream(path: &Path) -> bool {
+    path == Path::new("-") || std::fs::metadata(path).is_ok_and(|found| !found.is_file())
 }
 
-/// Writes the key beside a backup in a regular file, and prints it otherwise.
-fn store_key(key: &str, backup: Option<&Path>, context: &mut Context<'_>) -> Result {
-    let Some(path) = backup.map(key_file) else {
-        return Ok(writeln!(context.err, "A restore needs this key: {key}")?);
-    };
-    weft_proto::file::replace(&path, format!("{key}\n").as_bytes())
-        .map_err(|source| CliError::io(path.display(), source))?;
-    context.line(&format!("Wrote {}. A restore needs this key.", path.display()))
+/// Returns the path of the key of a backup that has its own, and the path of that key while the
+/// backup is being replaced.
+fn key_files(backup: &Path) -> [PathBuf; 2] {
+    [".key", ".key.next"].map(|ending| {
+        let mut path = backup.as_os_str().to_owned();
+        path.push(ending);
+        path.into()
+    })
+}
+
+/// Replaces a backup and its key. Whichever step fails, the key of the present backup is on the disk.
+fn store(path: &Path, backup: &[u8], key: &str, context: &mut Context<'_>) -> Result {
+    let mut output = OutputFile::create(path).map_err(unwritten(path))?;
+    output.file.write_all(backup).map_err(unwritten(path))?;
+    if key.is_empty() {
+        return output.finish().map_err(unwritten(path));
+    }
+    let [present, next] = key_files(path);
+    weft_proto::file::replace(&next, format!("{key}\n").as_bytes()).map_err(unwritten(&next))?;
+    output.finish().map_err(unwritten(path))?;
+    rename_synced(&next, &present).map_err(unwritten(&present))?;
+    context.line(&format!("Wrote {}. A restore needs this key.", present.display()))
+}
+
+fn unwritten(path: &Path) -> impl FnOnce(io::Error) -> CliError {
+    move |source| CliError::io(path.display(), source)
 }

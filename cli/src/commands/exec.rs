@@ -32,7 +32,7 @@ pub async fn exec(client: &Client, args: ExecArgs, context: &mut Context<'_>) ->
         Ok(0) => Ok(()),
         Ok(code) => Err(CliError::Exit(code)),
         Err(error @ CliError::Exit(_)) => Err(error),
-        // A closed pipe, as with `head`, is not an error.
+        // A closed pipe has an exit code of its own.
         Err(error) if error.is_closed_output() => Err(error),
         Err(error) => {
             error.report(context.err);

@@ -40,7 +40,7 @@ fn failed(error: Failure, context: &mut Context<'_>) -> Result {
         Failure::Error(
             error @ CliError::Failed(Error::Unreachable { .. } | Error::Unsupported { .. }),
         ) => Err(error),
-        // A closed pipe, as with `head`, is not an error.
+        // A closed pipe has an exit code of its own.
         Failure::Error(error) if error.is_closed_output() => Err(error),
         Failure::Error(error) => {
             error.report(context.err);

@@ -37,7 +37,7 @@ pub(super) async fn backup(
     context: &mut Context<'_>,
 ) -> Result {
     let (name, what) = (&args.volume, what("volume backup", &args.volume));
-    let path = args.output.as_deref().filter(|path| *path != Path::new("-"));
+    let path = args.file();
     if path.is_none() && context.terminal.out {
         let hint = format!("write to a file: weft volume backup {name} -o {name}.tar.zst");
         return Err(CliError::refused(what, "the output is a terminal").or_hint(hint));
@@ -87,7 +87,6 @@ async fn download(
 ) -> Result<v1::BackupSummary> {
     let mut bar = Bar::new(&request.name, context);
     let failed = |status| client.refused(what, &status);
-    // Not an I/O error, because for those a closed pipe counts as success.
     let unwritten = |error| CliError::refused(what, format!("cannot write the archive: {error}"));
     let mut parts = client.volume_backups().backup(request).await.map_err(failed)?.into_inner();
     while let Some(message) = parts.message().await.map_err(failed)? {
@@ -98,8 +97,7 @@ async fn download(
             (Some(Part::Data(data)), None) => context.out.write_all(&data).map_err(unwritten)?,
             (Some(Part::Progress(it)), _) => bar.show(&it.step, it.current, it.total, context)?,
             (Some(Part::Summary(summary)), file) => {
-                let done =
-                    file.as_ref().map_or_else(|| context.out.flush(), OutputFile::finish_synced);
+                let done = file.as_ref().map_or_else(|| context.out.flush(), OutputFile::finish);
                 done.map_err(unwritten)?;
                 return bar.show("Done", 0, 0, context).map(|()| summary);
             }

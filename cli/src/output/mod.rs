@@ -1,4 +1,5 @@
 //! Terminal output: lists, and lines with a prefix.
 
+pub mod closed;
 pub mod lines;
 pub mod list;

@@ -23,6 +23,7 @@ mod doctor;
 mod encrypted;
 mod encrypted_traffic;
 mod exercises;
+mod exit_codes;
 mod faults;
 mod firewalls;
 mod former_managers;

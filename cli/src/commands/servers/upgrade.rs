@@ -218,11 +218,7 @@ impl Upgrade<'_> {
                 dir.join(format!("{}-{time}.backup", String::from_iter(id)))
             }
         };
-        backup(&manager, &BackupArgs { file }, context).await.map_err(|error| match error {
-            // Elsewhere a closed output counts as success.
-            error if error.is_closed_output() => CliError::refused(WHAT, "the output is closed"),
-            error => error,
-        })?;
+        backup(&manager, &BackupArgs { file }, context).await?;
         let accept = async |server: &Server, version: &str| {
             let own = &server.info.version;
             if check::numbers(version) < check::numbers(own) && !self.args.force {
