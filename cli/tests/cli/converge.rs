@@ -397,3 +397,30 @@ async fn completed_update_names_the_nodes_that_it_left_out() {
     assert_eq!(update_that_leaves(TaskState::Running, |_| {}).await.code, 1);
     assert_eq!(update_that_leaves(TaskState::Preparing, down).await.code, 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn stopping_task_is_awaited_for_its_own_grace_period() {
+    for (state, node_down, code, text) in [
+        (TaskState::Running, false, 1, "no progress for 630s: web.1 has not stopped on n2"),
+        (TaskState::Shutdown, false, 0, "web.1: stopping\nverify: Service converged"),
+        (TaskState::Orphaned, true, 0, "web.1 may still run: its node n2 is down"),
+    ] {
+        let (daemon, changes) = daemon(0);
+        let stop_grace_period = std::time::Duration::from_secs(600).try_into().ok();
+        let removed = |state, node_down| {
+            Some(Object::Task(Task {
+                desired_state: DesiredState::Remove.into(),
+                node_id: "02".into(),
+                node_hostname: "n2".into(),
+                node_down,
+                container: Some(ContainerSpec { stop_grace_period, ..Default::default() }),
+                ..task("t1", 1, state, "", 0)
+            }))
+        };
+        send(&changes, WatchKind::Created, removed(TaskState::Running, false), 10);
+        bookmark(&changes, 10);
+        send(&changes, WatchKind::Updated, removed(state, node_down), 11);
+        let found = create(&daemon).await;
+        assert!(found.code == code && found.err.contains(text), "{found:?}");
+    }
+}

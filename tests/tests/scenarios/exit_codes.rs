@@ -37,3 +37,15 @@ fn failed_backup_of_the_cluster_keeps_the_former_one_with_its_key() {
     sh("weft cluster backup small/saved").refused(1, &["No space left"]);
     sh("test -s small/saved.key; diff -r small before").ok();
 }
+
+#[test]
+fn scale_and_prune_return_after_a_slow_stop() {
+    let lab = Lab::cluster("exit-slow", 1, 0);
+    let sh = |script: &str| shell(&lab, 1, script);
+    sh(r#"slow="{image: '$IMAGE', command: sleep 1000, stop_grace_period: 3s}"
+        echo "services: {a: $slow, b: $slow}" >both.yml; echo "services: {a: $slow}" >one.yml
+        weft stack deploy -c both.yml s"#)
+    .ok();
+    assert_eq!(sh("weft stack deploy --prune -c one.yml s >&2; weft ps -q | wc -l").ok(), "1");
+    assert_eq!(sh("weft service scale s_a=0 >&2; weft ps -q").ok(), "");
+}

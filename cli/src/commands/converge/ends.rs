@@ -17,6 +17,11 @@ pub(super) fn has_ended(task: &v1::Task) -> bool {
     state_of(task) == TaskState::Complete || has_failed(task)
 }
 
+/// Returns whether a node has yet to stop the task.
+pub(super) fn is_stopping(task: &v1::Task) -> bool {
+    !is_wanted(task) && state_of(task) <= TaskState::Running
+}
+
 /// Returns the last task of each slot that has no running task and will not be restarted. `tasks`
 /// must be of the same spec version.
 pub(super) fn finished<'a>(

@@ -3,13 +3,12 @@
 use std::time::Duration;
 
 use weft_docker_types::{
-    json::{
-        service::is_job,
-        task::{is_wanted, state_of},
-    },
+    json::{service::is_job, task::state_of},
     protobuf::{ProtoDuration, nanos},
 };
 use weft_proto::v1::{self, TaskState};
+
+use super::ends::is_stopping;
 
 /// The usual limit. Scheduling and starting a task takes less.
 pub(super) const NO_PROGRESS: Duration = Duration::from_secs(30);
@@ -23,7 +22,7 @@ const CHECKING_MAX: Duration = Duration::from_secs(600);
 /// Returns the limit. `current` are the tasks of the current spec that should run.
 pub(super) fn of<'a>(
     service: &v1::Service,
-    mut all: impl Iterator<Item = &'a v1::Task>,
+    all: impl Iterator<Item = &'a v1::Task>,
     current: &[&v1::Task],
 ) -> Duration {
     let Some(spec) = &service.spec else { return NO_PROGRESS };
@@ -32,15 +31,18 @@ pub(super) fn of<'a>(
         return UNLIMITED;
     }
     // A stopping task may free what the others wait for.
-    let stopping = all.any(|task| !is_wanted(task) && state_of(task) <= TaskState::Running);
-    if !stopping && is_blocked(current) {
+    let stopping: Vec<_> = all.filter(|task| is_stopping(task)).collect();
+    if stopping.is_empty() && is_blocked(current) {
         return BLOCKED;
     }
     let container = spec.container.as_ref();
-    let grace = container.filter(|_| stopping).and_then(|container| container.stop_grace_period);
     let health = container.and_then(|container| container.health.as_ref());
     let checking = health.filter(|_| any_is(TaskState::Starting)).map(max_health_check_time);
-    let ending = given(&spec.drain_timeout.filter(|_| stopping)) + given(&grace);
+    // A task stops with the settings that it was started with.
+    let specs = service.previous_spec.iter().chain([spec]);
+    let drain = specs.map(|spec| given(&spec.drain_timeout)).max().unwrap_or_default();
+    let grace = |task: &v1::Task| task.container.as_ref().or(container)?.stop_grace_period;
+    let ending = stopping.iter().map(|task| drain + given(&grace(task))).max().unwrap_or_default();
     NO_PROGRESS + ending + checking.unwrap_or_default() + longest_pause(service)
 }
 

@@ -7,13 +7,13 @@ use std::{
 
 use weft_docker_types::json::{
     service::{is_job, replicas},
-    task::{is_wanted, pull_progress, reason, state, state_of},
+    task::{is_wanted, pull_progress, reason, runs, state, state_of},
 };
 use weft_operations::condition::{end_reason, has_failed, slot, update_text};
 use weft_proto::v1::{self, TaskState, watch_response::Object};
 
 use super::{
-    ends::{self, has_ended, since},
+    ends::{self, has_ended, is_stopping, since},
     left_out::LeftOut,
     time_limit,
 };
@@ -39,6 +39,8 @@ pub struct Target {
     /// Start time of the previous update, to ignore its status.
     old_update: Option<(i64, i32)>,
     is_unchanged: bool,
+    /// Whether the write only adds replicas, so that it stops no task.
+    only_adds: bool,
     goal: Goal,
 }
 
@@ -52,7 +54,11 @@ impl Target {
         };
         let old_update = before.filter(|it| !goes_on(it)).and_then(started);
         let is_unchanged = before.is_some_and(|before| before.spec == service.spec);
-        Self { service, version, old_update, is_unchanged, goal }
+        let count = |it: &v1::Service| it.spec.as_ref().and_then(replicas);
+        let only_adds = before.is_some_and(|it| {
+            it.spec_version == service.spec_version && count(it) < count(&service)
+        });
+        Self { service, version, old_update, is_unchanged, only_adds, goal }
     }
 
     pub(super) fn is_unchanged(&self) -> bool {
@@ -240,7 +246,12 @@ impl Tracker {
                         against weft node inspect NODE";
             text.to_owned()
         });
-        self.left_out.warning().or(no_node).into_iter().collect()
+        let is_unseen =
+            |task: &&v1::Task| task.node_down && task.desired_state() == v1::DesiredState::Remove;
+        let unseen = self.tasks.values().filter(is_unseen).map(|task| {
+            format!("{} may still run: its node {} is down", task.name, task.node_hostname)
+        });
+        self.left_out.warning().or(no_node).into_iter().chain(unseen).collect()
     }
 
     /// Returns how long to wait without any change.
@@ -275,6 +286,11 @@ impl Tracker {
 
     fn wanted(&self) -> impl Iterator<Item = &v1::Task> {
         self.tasks.values().filter(|task| is_wanted(task) && !self.left_out.has(task))
+    }
+
+    fn stopping(&self) -> impl Iterator<Item = &v1::Task> {
+        let placed = self.tasks.values().filter(|task| !task.node_id.is_empty());
+        placed.filter(|task| is_stopping(task) && !self.target.only_adds)
     }
 
     /// Finished tasks of the current spec that will not be replaced, such as those of jobs.
@@ -330,7 +346,9 @@ impl Tracker {
             return failed(&format!("{} failed: {}", task.name, end_reason(task)), self.ps());
         }
         let expected = wanted > 0 || self.settled || self.replicated(service);
-        let left_over = self.current().count() > wanted;
+        let left_over = self.current().count() > wanted
+            || (wanted == 0 && self.wanted().any(runs))
+            || self.stopping().next().is_some();
         if running == wanted && !updating && expected && !left_over {
             Verdict::Converged
         } else {
@@ -389,10 +407,17 @@ impl Tracker {
                 *known = task;
             }
         }
+        for task in self.stopping() {
+            newest.entry(slot(task)).or_insert(task);
+        }
         newest.into_values().map(|task| self.line(task)).collect()
     }
 
     fn line(&self, task: &v1::Task) -> Line {
+        if is_stopping(task) {
+            let (name, state) = (task.name.clone(), "stopping".to_owned());
+            return Line { name, state, step: 0, reason: String::new() };
+        }
         let mut why = pull_progress(task).map_or_else(|| reason(task), str::to_owned);
         let done = matches!(state_of(task), TaskState::Running | TaskState::Complete);
         if why.is_empty() && !done {
@@ -434,6 +459,10 @@ impl Tracker {
         }
         if let Some(last) = self.failures().max_by_key(|task| since(task)) {
             return (format!("{}: {}", last.name, end_reason(last)), self.ps());
+        }
+        if let Some(task) = self.stopping().next() {
+            let why = format!("{} has not stopped on {}", task.name, task.node_hostname);
+            return (why, "weft node ls".to_owned());
         }
         let line = self.lines().into_iter().find(|line| line.step < Line::STEPS);
         let why = match line {

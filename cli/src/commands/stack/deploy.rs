@@ -47,6 +47,9 @@ pub async fn deploy(
         context.line("No changes")?;
     }
     let warnings: Vec<_> = changes.iter().flat_map(|it| warnings(it, flags.plan)).collect();
+    let pruned =
+        changes.iter().filter(|it| matches!(it.action(), StackAction::Remove | StackAction::InUse));
+    let pruned = pruned.map(|change| change.id.clone()).collect();
     let in_use = if flags.plan {
         changes.iter().try_for_each(|change| print_planned(change, context))?;
         changes.iter().try_for_each(|change| print_notices(&change.notices, context))?;
@@ -56,7 +59,7 @@ pub async fn deploy(
     };
     context.out.flush()?;
     warnings.iter().try_for_each(|warning| warn(warning, context))?;
-    Ok(Deployed { request, before, in_use })
+    Ok(Deployed { request, before, pruned, in_use })
 }
 
 /// Returns the changes by hand that a deployment undoes, and why a service would not start.
@@ -74,6 +77,8 @@ fn warnings(change: &v1::StackChange, is_plan: bool) -> Vec<String> {
 pub struct Deployed {
     request: v1::DeployStackRequest,
     before: Services,
+    /// IDs of the objects that are removed, now or later.
+    pruned: Vec<String>,
     /// Objects to prune when their tasks have stopped.
     in_use: Vec<v1::StackChange>,
 }
@@ -87,7 +92,7 @@ impl Deployed {
         flags: &DeployFlags,
         context: &mut Context<'_>,
     ) -> Result {
-        let Self { request, before, mut in_use } = self;
+        let Self { request, before, pruned, mut in_use } = self;
         if flags.plan || flags.wait.detach {
             return remove::warn_in_use(&in_use, context);
         }
@@ -99,9 +104,8 @@ impl Deployed {
             |(name, service)| Target::new(service, before.get::<String>(&name), Goal::Converge);
         let targets = ordered.into_iter().map(target).collect();
         converge::wait(client, targets, flags.wait.quiet, context).await?;
-        if !in_use.is_empty() {
-            let only = in_use.into_iter().map(|change| change.id).collect();
-            in_use = remove::finish(client, &request.prune, only, context).await?;
+        if !pruned.is_empty() {
+            in_use = remove::finish(client, &request.prune, pruned, context).await?;
         }
         remove::warn_in_use(&in_use, context)?;
         let routes = request.services.iter().flat_map(|spec| &spec.routes);

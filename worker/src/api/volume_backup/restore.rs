@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Code, Status, Streaming};
+use weft_model::assignments::{Item, Key};
 use weft_model::spec::check_volume_name;
 use weft_proto::convert::status::hinted;
 use weft_proto::v1;
@@ -72,7 +73,14 @@ async fn check_unused(sources: &Sources, name: &str) -> Result<(), Status> {
         return Err(hinted(Code::FailedPrecondition, text, Some(&hint)));
     }
     let Some(user) = users::of(sources, name).await?.pop() else { return Ok(()) };
+    let task = user.id.as_str().parse().map(Key::Task);
+    let is_wanted = task.is_ok_and(|key| {
+        matches!(sources.assigned.borrow().1.items.get(&key), Some(Item::Task(it)) if it.is_live())
+    });
     let hint = match user.service {
+        Some(_) if !is_wanted => {
+            "it is stopping; run the command again when it has ended".to_owned()
+        }
         Some(service) => format!("stop it first: weft service scale {service}=0"),
         None => format!("stop it first: weft stop {}", user.name),
     };
