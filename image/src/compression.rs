@@ -44,7 +44,8 @@ pub(crate) fn is_compressed(start: &[u8]) -> bool {
     Format::detect(start).is_some()
 }
 
-pub(crate) fn decompress<'a>(mut archive: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
+/// Returns the plain bytes of an archive, whether it is compressed or not.
+pub fn decompress<'a>(mut archive: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
     // A stream may return its first bytes one at a time.
     let mut start = Vec::new();
     archive.by_ref().take(MAGIC_LENGTH).read_to_end(&mut start)?;

@@ -5,7 +5,7 @@
 pub mod archive;
 pub mod auth;
 pub mod changes;
-mod compression;
+pub mod compression;
 pub mod config;
 pub mod copy;
 pub mod digest;

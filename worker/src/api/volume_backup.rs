@@ -85,8 +85,16 @@ fn status(error: &Error, without_space: &str) -> Status {
         }
         Error::NotAnArchive => (
             Code::InvalidArgument,
-            "for other tar files: weft run --rm -i -v VOLUME:/data busybox tar -xC /data <FILE",
+            "decrypt it, or undo any compression but zstd, gzip, xz and bzip2; for other tar \
+             files: weft run --rm -i -v VOLUME:/data busybox tar -xC /data <FILE",
         ),
+        Error::Repacked => (
+            Code::InvalidArgument,
+            "use the original file, or: weft run --rm -i -v VOLUME:/data busybox tar -xC / <FILE",
+        ),
+        Error::LongWindow => {
+            (Code::InvalidArgument, "zstd -dc --long=31 FILE | weft volume restore VOLUME")
+        }
         Error::Version(_) => (Code::FailedPrecondition, "upgrade the node"),
         Error::Cancelled | Error::Stream(_) => return Status::cancelled(error.to_string()),
         Error::TooDeep | Error::File { .. } | Error::Index(_) | Error::Peer(_) => {

@@ -36,6 +36,10 @@ pub enum Error {
     Truncated,
     #[error("the file is not a backup of a volume")]
     NotAnArchive,
+    #[error("the backup was unpacked and packed again, so its checksum cannot be verified")]
+    Repacked,
+    #[error("the archive was compressed with zstd --long, and needs too much memory")]
+    LongWindow,
     #[error("the data has format {0}, which belongs to another release of Weft")]
     Version(u32),
 }

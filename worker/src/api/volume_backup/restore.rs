@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Code, Status, Streaming};
+use weft_image::compression::decompress;
 use weft_model::assignments::{Item, Key};
 use weft_model::spec::check_volume_name;
 use weft_proto::convert::status::hinted;
@@ -51,7 +52,7 @@ async fn replace(
 ) -> Result<v1::RestoreVolumeResponse, Status> {
     let directory = scratch.data();
     let unpack = move || -> Result<_, Error> {
-        let reader = Reader::new(archive)?;
+        let reader = Reader::new(decompress(archive).map_err(Error::Stream)?)?;
         Ok((reader.manifest().labels.clone(), reader.unpack(&directory, &progress)?))
     };
     let (mut labels, counts) =

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use serde_bytes::Bytes;
 use tar::EntryType;
+use zstd::zstd_safe::{get_error_name, zstd_sys::ZSTD_ErrorCode};
 
 use super::header::{self, Header, RECORD, padding};
 use super::{CHECKSUM, DATA, MANIFEST, MAX_RANGES, Manifest, VERSION};
@@ -16,6 +17,8 @@ use crate::writer::{Syncing, Writer};
 use crate::{frame, space, walk};
 
 const ZSTD: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
+/// Bytes of a foreign tar file that are searched for the entries of a backup.
+const SEARCHED: u64 = 64 << 20;
 
 /// An archive, compressed or not, whose manifest has been read.
 pub struct Reader<'a> {
@@ -24,21 +27,29 @@ pub struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    pub fn new(mut bytes: impl Read + Send + 'a) -> Result<Self> {
+    pub fn new(mut bytes: impl Read + 'a) -> Result<Self> {
         let mut magic = [0; 4];
         bytes.read_exact(&mut magic).map_err(unreadable)?;
         let bytes = io::Cursor::new(magic).chain(bytes);
-        let bytes: Box<dyn Read + Send> = match magic {
+        let bytes: Box<dyn Read> = match magic {
             ZSTD => Box::new(zstd::Decoder::new(bytes).map_err(Error::Stream)?),
-            _ if MANIFEST.starts_with(&magic) => Box::new(bytes),
-            _ => return Err(Error::NotAnArchive),
+            _ => Box::new(bytes),
         };
         let mut input = Input { bytes: BufReader::new(bytes), hasher: blake3::Hasher::new() };
-        let first = input.block()?;
-        if !first.starts_with(MANIFEST) {
-            return Err(Error::NotAnArchive);
+        let first = match input.block() {
+            Err(Error::Truncated) if magic != ZSTD && !MANIFEST.starts_with(&magic) => {
+                Err(Error::NotAnArchive)
+            }
+            block => block,
+        }?;
+        let header = match first.starts_with(MANIFEST) {
+            true => Header::decode(&first, &[]),
+            false => Err(Error::NotAnArchive),
+        };
+        if header.is_err() && has_own_entry(first.chain(&mut input.bytes)) {
+            return Err(Error::Repacked);
         }
-        let json = input.text(&Header::decode(&first, &[])?)?;
+        let json = input.text(&header?)?;
         let manifest: Manifest = serde_json::from_slice(&json).map_err(invalid)?;
         if manifest.version != VERSION {
             return Err(Error::Version(manifest.version));
@@ -59,6 +70,14 @@ impl<'a> Reader<'a> {
         let (writer, buffer) = (Writer::new(&root, Syncing::FileSystem), vec![0; BLOCK]);
         Unpacker { input: self.input, writer, buffer, counts: Counts::default(), progress }.run()
     }
+}
+
+/// Returns whether a tar file that another program wrote has the manifest or checksum of a backup.
+fn has_own_entry(bytes: impl Read) -> bool {
+    tar::Archive::new(bytes.take(SEARCHED)).entries().is_ok_and(|entries| {
+        let mut entries = entries.raw(true).map_while(io::Result::ok);
+        entries.any(|it| [MANIFEST, CHECKSUM].iter().any(|name| it.path_bytes().ends_with(name)))
+    })
 }
 
 struct Unpacker<'a> {
@@ -129,7 +148,7 @@ fn inside(path: &[u8]) -> Result<&Bytes> {
 }
 
 struct Input<'a> {
-    bytes: BufReader<Box<dyn Read + Send + 'a>>,
+    bytes: BufReader<Box<dyn Read + 'a>>,
     hasher: blake3::Hasher,
 }
 
@@ -207,10 +226,15 @@ impl Input<'_> {
 }
 
 fn unreadable(error: io::Error) -> Error {
+    // The zstd crate keeps only the name of an error's code.
+    let window = ZSTD_ErrorCode::ZSTD_error_frameParameter_windowTooLarge as usize;
     match error.kind() {
         io::ErrorKind::UnexpectedEof => Error::Truncated,
-        // The kind of zstd's errors.
-        io::ErrorKind::Other => invalid(error),
+        _ if error.to_string() == get_error_name(window.wrapping_neg()) => Error::LongWindow,
+        // The kinds of the errors of decompression.
+        io::ErrorKind::Other | io::ErrorKind::InvalidData | io::ErrorKind::InvalidInput => {
+            invalid(error)
+        }
         _ => Error::Stream(error),
     }
 }

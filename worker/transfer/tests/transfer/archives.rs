@@ -48,3 +48,18 @@ fn damage_and_cuts_are_found_anywhere() {
     }
     assert!(matches!(pair.unpack(b"some text"), Err(Error::NotAnArchive)));
 }
+
+#[test]
+fn backup_that_another_program_has_packed_is_not_called_damaged() {
+    let pair = Pair::in_memory();
+    let (plain, top) = (pair.pack(Compression::None), pair.top.path());
+    tar::Archive::new(&plain[..]).unpack(top).unwrap();
+    for arguments in ["-c weft-volume.json data weft-volume.sum", "-c --format=pax ."] {
+        let tar = Command::new("tar").args(arguments.split(' ')).current_dir(top).output().unwrap();
+        assert!(matches!(pair.unpack(&tar.stdout), Err(Error::Repacked)), "{arguments}");
+    }
+    let mut long = pair.pack(Compression::Zstd);
+    // The window descriptor of RFC 8878 for 2 GiB.
+    long[5] = (31 - 10) << 3;
+    assert!(matches!(pair.unpack(&long), Err(Error::LongWindow)));
+}
