@@ -164,7 +164,7 @@ fn only<T>(
                 names += &format!(" and {} more", many.len() - CANDIDATES_SHOWN);
             }
             let message = format!("{kind} {} is ambiguous: {names}", shown(text));
-            Err(hinted(Code::InvalidArgument, message, Some("use more digits of the ID")))
+            Err(hinted(Code::InvalidArgument, message, Some("use one of these IDs")))
         }
     }
 }

@@ -32,6 +32,7 @@ mod retries;
 mod runtime;
 mod trace;
 mod volume_backup;
+mod volume_homes;
 mod volume_peer;
 mod volumes;
 

@@ -106,6 +106,9 @@ pub struct VolumeBackupArgs {
     /// Do not compress with zstd; the default for a file whose name ends in .tar
     #[arg(long)]
     pub no_compress: bool,
+    /// Replace a backup that has files even if the volume is empty
+    #[arg(long)]
+    pub allow_empty: bool,
     /// Print only warnings and errors
     #[arg(short, long)]
     pub quiet: bool,

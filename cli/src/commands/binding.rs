@@ -87,8 +87,15 @@ pub(super) async fn list_if_known(
 
 /// Returns where the managers know a volume to be; nowhere if they cannot be asked.
 pub(super) async fn locate(client: &Client, name: &str) -> v1::LocateVolumeResponse {
-    let (mut stub, name) = (client.bindings(), name.to_owned());
-    let answer = tokio::time::timeout(EXTRA_TIMEOUT, stub.locate(v1::LocateVolumeRequest { name }));
+    let (mut stub, request) =
+        (client.bindings(), v1::LocateVolumeRequest { name: name.to_owned() });
+    let answer = tokio::time::timeout(EXTRA_TIMEOUT, async {
+        match stub.locate(request.clone()).await {
+            // The daemon is not a manager.
+            Err(status) if status.code() == Code::FailedPrecondition => stub.get(request).await,
+            answer => answer,
+        }
+    });
     answer.await.ok().and_then(Result::ok).map(tonic::Response::into_inner).unwrap_or_default()
 }
 
@@ -102,7 +109,7 @@ pub(super) async fn explain(client: &Client, verb: &str, name: &str, own: Status
             format!("{}, which was removed", it.node_hostname),
             format!("weft volume forget {name}"),
         ),
-        v1::LocateVolumeResponse { binding, nodes } => {
+        v1::LocateVolumeResponse { binding, nodes, .. } => {
             let nodes = binding.map_or(nodes, |binding| vec![binding.node_hostname]);
             let Some(first) = nodes.first() else { return own };
             (nodes.join(", "), format!("weft --node {first} volume {verb} {name}"))

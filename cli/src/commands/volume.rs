@@ -64,6 +64,7 @@ async fn create(client: &Client, args: VolumeCreateArgs, context: &mut Context<'
         return Err(CliError::refused(&what, why).or_hint("upgrade the daemon"));
     }
     context.line(&one_line(&volume.name))?;
+    print_notices(&answer.warnings, context)?;
     let has_options = request.options.is_empty() || request.options == volume.options;
     if has_options && request.labels.iter().all(|(key, it)| volume.labels.get(key) == Some(it)) {
         return Ok(());

@@ -1,5 +1,8 @@
 //! `weft volume backup` and `weft volume restore`.
 
+mod copies;
+mod file;
+
 use std::{
     fs::File,
     io::{self, IsTerminal as _, Read},
@@ -11,20 +14,20 @@ use std::{
 use tokio::sync::watch;
 use tokio_stream::StreamExt as _;
 use tonic::Code;
-use weft_client::{Client, call, request_id, retry};
+use weft_client::{Client, request_id, retry};
 use weft_docker_types::text::{
     escape::{one_line, what},
     size::human,
 };
 use weft_proto::v1::{self, backup_volume_response::Part};
 
+use self::copies::{Copies, Place};
 use super::{
     Context,
     archive_file::{OutputFile, upload},
     image::progress::Printer,
     input::{SignalEvent, Signals},
-    node,
-    notices::print_notices,
+    notices::{print_notices, warn},
 };
 use crate::{
     args::volume::{VolumeBackupArgs, VolumeRestoreArgs},
@@ -42,14 +45,7 @@ pub(super) async fn backup(
         let hint = format!("write to a file: weft volume backup {name} -o {name}.tar.zst");
         return Err(CliError::refused(what, "the output is a terminal").or_hint(hint));
     }
-    let client = match client.has_target_node() {
-        true => client.clone(),
-        false => match locate(client, &what, name).await {
-            Ok(found) => holder(client, &what, name, &found).await?,
-            // A broken cluster is a reason for a backup. The daemon warns if its copy is an old one.
-            Err(error) => local(client, name).await.map(|_| client.clone()).ok_or(error)?,
-        },
-    };
+    let client = copies::source(client, &what, name, context).await?;
     let mode = match (args.stop, args.live) {
         (true, _) => v1::BackupMode::Stop,
         (_, true) => v1::BackupMode::Live,
@@ -58,20 +54,30 @@ pub(super) async fn backup(
     let is_tar = path.and_then(Path::extension).is_some_and(|it| it.eq_ignore_ascii_case("tar"));
     let uncompressed = args.no_compress || is_tar;
     let request = v1::BackupVolumeRequest { name: name.clone(), mode: mode.into(), uncompressed };
+    print_notices(path.and_then(|it| file::misleading_name(it, uncompressed)).as_slice(), context)?;
     // First, so that nothing is paused for a file that cannot be written.
     let create =
         |path| OutputFile::create(path).map_err(|error| CliError::io(path.display(), error));
-    let file = path.map(create).transpose()?;
+    let mut file = path.map(create).transpose()?;
     // A write to a pipe may block, and then only the default action of a signal ends the command.
     let is_regular = file.as_ref().is_some_and(OutputFile::is_regular);
     let mut signals =
         if is_regular { Signals::terminating(false)? } else { Signals::all(false, false)? };
     context.terminal.err &= !args.quiet;
     let summary = tokio::select! {
-        summary = download(&client, &what, request, file, context) => summary?,
+        summary = download(&client, &what, request, file.as_mut(), context) => summary?,
         SignalEvent::Signal(number) = signals.next() => return Err(CliError::Exit(128 + number as u8)),
     };
     print_notices(&summary.notices, context)?;
+    if let Some((file, path)) = file.zip(path) {
+        if summary.files == 0 && !args.allow_empty && !file::holds_nothing(path) {
+            let why =
+                format!("the volume is empty, and would replace the data in {}", path.display());
+            let hint = "look for the data with weft volume ls; write to another file, or add --allow-empty";
+            return Err(CliError::refused(what, why).or_hint(hint));
+        }
+        file.finish().map_err(|error| CliError::io(path.display(), error))?;
+    }
     if !args.quiet {
         writeln!(context.err, "{}", describe(&summary, mode))?;
     }
@@ -82,7 +88,7 @@ async fn download(
     client: &Client,
     what: &str,
     request: v1::BackupVolumeRequest,
-    mut file: Option<OutputFile>,
+    mut file: Option<&mut OutputFile>,
     context: &mut Context<'_>,
 ) -> Result<v1::BackupSummary> {
     let mut bar = Bar::new(&request.name, context);
@@ -96,9 +102,8 @@ async fn download(
             }
             (Some(Part::Data(data)), None) => context.out.write_all(&data).map_err(unwritten)?,
             (Some(Part::Progress(it)), _) => bar.show(&it.step, it.current, it.total, context)?,
-            (Some(Part::Summary(summary)), file) => {
-                let done = file.as_ref().map_or_else(|| context.out.flush(), OutputFile::finish);
-                done.map_err(unwritten)?;
+            (Some(Part::Summary(summary)), _) => {
+                context.out.flush().map_err(unwritten)?;
                 return bar.show("Done", 0, 0, context).map(|()| summary);
             }
             (None, _) => {}
@@ -134,15 +139,19 @@ pub(super) async fn restore(
 ) -> Result {
     let (name, what) = (&args.volume, what("volume restore", &args.volume));
     let (input, total) = open(&what, args.file.as_deref())?;
-    let found = locate(client, &what, name).await?;
-    let is_lost = found.binding.as_ref().is_some_and(is_lost);
-    let target = match client.has_target_node() || is_lost {
-        true => client.clone(),
-        false => holder(client, &what, name, &found).await?,
-    };
-    let (node, hostname) = identify(&target, &what).await?;
+    let copies = Copies::of(client, &what, name).await?;
+    let Place { client: target, id: node, hostname } = copies.target().await?;
+    let (is_lost, is_manager, found) = (copies.is_lost(), copies.own.is_manager, copies.found);
     let is_only_copy = found.binding.is_none() && found.nodes.iter().all(|it| *it == hostname);
-    let elsewhere = found.binding.filter(|binding| binding.node_id != node);
+    let mut elsewhere = found.binding.filter(|binding| binding.node_id != node);
+    if let Some(binding) = elsewhere.take_if(|_| !is_manager) {
+        let home = binding.node_hostname;
+        let text = format!(
+            "volume {name} is on {home}, so no task will see these files; to change that, on a \
+             manager: weft volume bind {name} {hostname}"
+        );
+        warn(&text, context)?;
+    }
     let bind = |check_only| v1::BindVolumeRequest {
         name: name.clone(),
         node: node.clone(),
@@ -166,6 +175,14 @@ pub(super) async fn restore(
     let binds = elsewhere.is_some()
         || (is_only_copy && retry!(client, bindings.bind(bind(true))).await.is_ok());
     let restored = send(&target, &what, name, (input, total), context).await?;
+    if let Some(kept) = Some(&restored.kept).filter(|it| !it.is_empty()) {
+        let why = if restored.files == 0 { "empty" } else { "of another volume" };
+        let text = format!(
+            "the archive is {why}, so the former files of {name} are kept in volume {kept}; to go \
+             back, on {hostname}: weft volume backup {kept} | weft volume restore {name}"
+        );
+        warn(&text, context)?;
+    }
     if binds {
         let bound = retry!(client, bindings.bind(bind(false))).await.map_err(|status| {
             let why = format!("it is on {hostname}, but not bound there: {}", status.message());
@@ -221,62 +238,6 @@ async fn send(
                 let current = *sent.borrow();
                 bar.show("Unpacking", current, total, context)?;
             }
-        }
-    }
-}
-
-/// Returns where the managers know a volume to be; nowhere if the daemon is not one of them.
-async fn locate(client: &Client, what: &str, name: &str) -> Result<v1::LocateVolumeResponse> {
-    match retry!(client, bindings.locate(v1::LocateVolumeRequest { name: name.to_owned() })).await {
-        // This node's copy may be an old one, unless it is bound.
-        Err(status) if status.code() == Code::Unavailable => match local(client, name).await {
-            Some(volume) if volume.bound => Ok(v1::LocateVolumeResponse::default()),
-            _ => Err(client.refused(what, &status).into()),
-        },
-        answer => Ok(answer.unwrap_or_default()),
-    }
-}
-
-async fn local(client: &Client, name: &str) -> Option<v1::Volume> {
-    let listed = client.volumes().list(v1::ListVolumesRequest { sizes: false }).await.ok()?;
-    listed.into_inner().volumes.into_iter().find(|volume| volume.name == name)
-}
-
-/// Returns a client for the node that has a volume.
-async fn holder(
-    client: &Client,
-    what: &str,
-    name: &str,
-    found: &v1::LocateVolumeResponse,
-) -> Result<Client> {
-    match (&found.binding, &found.nodes[..]) {
-        (Some(it), _) if is_lost(it) => {
-            let why = format!("it is on {}, which is {}", it.node_hostname, it.node_state);
-            Err(CliError::refused(what, why).or_hint("weft node ls"))
-        }
-        (Some(binding), _) => Ok(client.on_node(&binding.node_id)),
-        (None, nodes) if nodes.is_empty() || local(client, name).await.is_some() => {
-            Ok(client.clone())
-        }
-        (None, [only]) => Ok(client.on_node(&node::get_node(client, only).await?.id)),
-        (None, nodes) => {
-            let why = format!("several nodes have a volume of that name: {}", nodes.join(", "));
-            Err(CliError::refused(what, why).or_hint("choose one with --node"))
-        }
-    }
-}
-
-fn is_lost(binding: &v1::VolumeBinding) -> bool {
-    matches!(binding.node_state.as_str(), "down" | "removed")
-}
-
-/// Returns the ID and the name of the node that gets a client's calls.
-async fn identify(client: &Client, what: &str) -> Result<(String, String)> {
-    match client.target_node() {
-        Some(name) => node::get_node(client, name).await.map(|node| (node.id, node.hostname)),
-        None => {
-            let info = call!(client, what, cluster.info(v1::InfoRequest::default()))?;
-            Ok((info.node_id, info.hostname))
         }
     }
 }

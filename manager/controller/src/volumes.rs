@@ -15,7 +15,7 @@ use weft_model::{
 };
 
 use crate::templates;
-pub(crate) use home::superseded;
+pub use home::superseded;
 pub use home::{Home, home, is_exclusive};
 pub(crate) use stay::{Waiver, waiver};
 

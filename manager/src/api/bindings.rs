@@ -47,7 +47,17 @@ impl BindingService for Api {
         });
         let mut nodes: Vec<_> = having.map(|node| node.hostname.clone()).collect();
         nodes.sort();
-        Ok(Response::new(v1::LocateVolumeResponse { binding, nodes }))
+        Ok(Response::new(v1::LocateVolumeResponse { binding, nodes, doubt: doubt(&state, name) }))
+    }
+
+    async fn get(
+        &self,
+        request: Request<v1::LocateVolumeRequest>,
+    ) -> Answer<v1::LocateVolumeResponse> {
+        let (state, name) = (self.manager()?.current().await?, &request.get_ref().name);
+        let binding = state.binding(name).map(|binding| shown(&state, binding));
+        let doubt = doubt(&state, name);
+        Ok(Response::new(v1::LocateVolumeResponse { binding, nodes: Vec::new(), doubt }))
     }
 
     async fn bind(
@@ -136,7 +146,11 @@ fn known_copies(state: &State, name: &str) -> BTreeSet<NodeId> {
 }
 
 fn left_behind(state: &State, name: &str, node: NodeId) -> String {
-    let hostname = node_name(state, node);
+    let mut hostname = node_name(state, node);
+    // After a reinstall, the name may come to mean the node that has the data in use.
+    if resolve::node(state, &hostname, None).is_err() {
+        hostname = node.short();
+    }
     match state.node(node) {
         Some(_) => format!(
             "the data of {name} on {hostname} is not used any more; to delete it: weft --node \
@@ -174,6 +188,13 @@ fn stop_users(
         .iter()
         .map(|task| Command::Stop { task: task.id, desired: Desired::Shutdown })
         .collect())
+}
+
+fn doubt(state: &State, name: &str) -> String {
+    match state.binding(name).and_then(|binding| volumes::superseded(state, binding)) {
+        Some(volumes::Home::Nowhere { reason, .. }) => reason,
+        _ => String::new(),
+    }
 }
 
 fn shown(state: &State, binding: &VolumeBinding) -> v1::VolumeBinding {

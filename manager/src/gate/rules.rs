@@ -170,6 +170,8 @@ pub const RULES: &[Rule] = &[
     call("/weft.v1.FaultSyncService/AwaitApplied", Callers::NODE, Leader),
     call("/weft.v1.BindingService/List", Callers::READ, Leader),
     call("/weft.v1.BindingService/Locate", Callers::READ, Leader),
+    call("/weft.v1.BindingService/Get", Callers::KNOWN, Leader)
+        .for_workers("/weft.v1.BindingService/Get"),
     call("/weft.v1.BindingService/Bind", Callers::API, Leader),
     call("/weft.v1.BindingService/Forget", Callers::API, Leader),
     call("/weft.v1.BindingService/Release", Callers::NODE, Leader),

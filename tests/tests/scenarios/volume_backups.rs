@@ -148,3 +148,50 @@ fn health_check_that_a_pause_interrupts_does_not_count() {
     let events = sh("weft events --since 1h --until 0s --format '{{.Action}}'").ok();
     assert!(events.contains("backup") && !events.contains("unhealthy"), "{events}");
 }
+
+#[test]
+fn files_are_not_lost_to_an_empty_archive_or_that_of_another_volume() {
+    let lab = Lab::alone("backups-mistakes", 1);
+    let sh = |script: &str| shell(&lab, 1, script);
+    sh("weft run --rm -v data:/data -v uploads:/up -v none:/none $IMAGE touch /data/orders /up/photo
+        weft volume backup data -o good.tar; gzip -k good.tar
+        weft volume backup none -o empty; weft volume backup none -o empty")
+    .ok();
+    sh("weft volume backup none -o good.tar").refused(1, &["is empty", "--allow-empty"]);
+    sh("zcat good.tar.gz | cmp - good.tar; weft volume backup none -o good.tar --allow-empty").ok();
+    sh("weft volume backup data -o named.tgz 2>&1").prints(&["should end in .tar.zst"]);
+
+    sh("weft volume restore uploads good.tar.gz 2>&1")
+        .prints(&["kept in volume uploads.replaced-"]);
+    sh("for name in uploads none new data; do weft volume restore $name good.tar.gz; done").ok();
+    sh("weft volume restore data empty").ok();
+    let kept = "for name in $(weft volume ls -q | grep replaced); do weft run --rm -v $name:/v $IMAGE ls /v; done";
+    assert_eq!(sh(kept).ok(), "orders\nphoto");
+}
+
+#[test]
+fn whoever_names_a_volume_on_the_wrong_node_is_told_where_it_is() {
+    let lab = Lab::cluster("backups-place", 1, 1);
+    let (sh, on_worker) = (|it: &str| shell(&lab, 1, it), |it: &str| shell(&lab, 2, it));
+    on_worker("weft run --rm -v data:/data $IMAGE touch /data/orders").ok();
+    shows(&lab, "weft volume backup data -o good.tar; tar -tf good.tar data/orders", "data/orders");
+    sh("weft volume create data").ok();
+    for command in ["backup data -o new.tar", "restore data good.tar"] {
+        sh(&format!("weft volume {command}")).refused(1, &["several nodes", "--node"]);
+    }
+
+    sh("weft volume bind data n1").ok();
+    assert_eq!(sh("weft volume create data 2>&1").ok(), "data");
+    for command in
+        ["create -v data:/data $IMAGE ls", "volume create data", "volume restore data good.tar"]
+    {
+        on_worker(&format!("weft {command} 2>&1")).prints(&["warning: volume data is on n1"]);
+    }
+    on_worker("weft volume backup data -o new.tar").refused(1, &["it is on n1", "--node self"]);
+    on_worker("weft volume backup data -o new.tar --node self 2>&1").prints(&["bound to n1"]);
+
+    on_worker("weft cluster leave").ok();
+    lab.join(2, "worker");
+    shows(&lab, "weft node ls -f name=n2 --format '{{.Status}}' | sort | xargs", "Down Ready");
+    sh("weft volume restore data good.tar --node n2").prints(&["Restored data on n2"]);
+}

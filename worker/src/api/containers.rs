@@ -169,6 +169,7 @@ impl ContainerService for ContainerApi {
         let (local, request) = (Arc::clone(self.sources.local()?), named(&request_id)?);
         let spec = spec.unwrap_or_default();
         let mut warnings = super::volumes::ignored_options(&self.sources, &spec).await;
+        warnings.extend(super::volume_homes::of_container(&self.sources, &spec).await);
         let read = |spec: &v1::RunSpec, state: &State| run::spec_of(spec, &Resolver(state));
         let create = async move {
             let made = local.create(request, spec, read).await?;

@@ -139,7 +139,9 @@ impl VolumeService for VolumeApi {
             let (details, usage) =
                 (self.drivers.details(&volume).await, self.sources.usage().await?);
             let volume = Some(shown(volume, details, &usage, &self.bound(), 0));
-            Ok(v1::CreateVolumeResponse { volume })
+            let warnings =
+                super::volume_homes::warnings(&self.sources, [&*request.name].into()).await;
+            Ok(v1::CreateVolumeResponse { volume, warnings })
         };
         self.retries.once(&request.request_id, &request, create).await.map(Response::new)
     }

@@ -10,7 +10,9 @@ use weft_proto::{
     convert::status::{locked, no_cluster},
     v1::{
         AttachForeignRequest, DetachForeignRequest, ForeignReadyRequest, GetNetworkRequest,
-        GetSecretRequest, Network, SecretSpec, dispatcher_service_client::DispatcherServiceClient,
+        GetSecretRequest, LocateVolumeRequest, Network, SecretSpec,
+        binding_service_client::BindingServiceClient,
+        dispatcher_service_client::DispatcherServiceClient,
     },
 };
 
@@ -67,6 +69,16 @@ impl Leader {
     pub async fn read_secret(&self, request: &GetSecretRequest) -> Result<SecretSpec, Status> {
         let read = |channel| async move { Client::new(channel).read_secret(request.clone()).await };
         Ok(self.call_any(read).await?.into_inner())
+    }
+
+    /// Returns the name of the other node to which a volume is bound, if the managers can be asked.
+    pub async fn other_home(&self, volume: &str) -> Option<String> {
+        self.session_status.borrow().manager?;
+        let own = self.identity.borrow().as_ref()?.subject().name.clone();
+        let request = || LocateVolumeRequest { name: volume.to_owned() };
+        let get = |channel| async move { BindingServiceClient::new(channel).get(request()).await };
+        let binding = self.call_any(get).await.ok()?.into_inner().binding?;
+        (binding.node_id != own).then_some(binding.node_hostname)
     }
 
     /// Looks up a network of the cluster.

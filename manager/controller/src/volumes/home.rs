@@ -87,7 +87,7 @@ fn home_of(state: &State, service: &Service, slot: Slot, usage: &Use) -> Home {
 }
 
 /// Refuses a binding that is older than a copy of the volume, as after the restore of a backup.
-pub(crate) fn superseded(state: &State, binding: &VolumeBinding) -> Option<Home> {
+pub fn superseded(state: &State, binding: &VolumeBinding) -> Option<Home> {
     let (name, mark) = (&binding.name, binding.mark);
     let newer = state.nodes().find(|node| {
         let generation = node.description.volumes.filled.get(name);

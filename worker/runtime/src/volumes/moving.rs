@@ -29,7 +29,7 @@ const OLD_COPY: &str = "old-copy";
 const MOVED: &str = ".moved-";
 const OLD_COPY_KEPT: Duration = Duration::from_secs(24 * 3_600);
 /// Length to which a name is cut to make room for a suffix.
-const STEM_MAX: usize = 230;
+pub(super) const STEM_MAX: usize = 230;
 
 impl Volumes {
     fn incoming(&self, id: MoveId) -> PathBuf {

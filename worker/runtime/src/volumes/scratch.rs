@@ -7,7 +7,13 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
-use super::{DATA, Error, RECORD, Record, Removed, Volumes, announce, failed, random_name, sync};
+use super::{
+    DATA, Error, RECORD, Record, Removed, Volumes, announce, failed, fill::is_empty,
+    moving::STEM_MAX, random_name, sync,
+};
+
+/// File beside the record of a volume, with the name of the volume whose archive was restored there.
+const ORIGIN: &str = "restored-from";
 
 /// Has the layout of a volume. Dropping it removes it, and blocks; after a crash the next daemon
 /// does that.
@@ -48,28 +54,48 @@ impl Volumes {
 
     /// Gives a volume the synced files of `new` in one step, and leaves the former ones there. The
     /// labels are for a volume that does not exist yet.
+    ///
+    /// Former files of which `new` is no backup become another volume, whose name is returned.
+    /// `origin` is the volume that the new files are from.
     pub fn replace_files(
         &self,
         name: &str,
         new: &Scratch,
+        origin: &str,
         labels: &BTreeMap<String, String>,
         generation: u64,
-    ) -> Result<(), Error> {
+    ) -> Result<Option<String>, Error> {
         let (path, old) = (self.directory.join(name), self.lock(name)?);
         self.check_replaceable(name)?;
         let record = Record::load(&path.join(RECORD))?;
         let mut record = record.unwrap_or_else(|| Record::new(labels, &BTreeMap::new()));
         record.generation = generation;
         record.save(&new.path().join(RECORD))?;
+        let note = new.path().join(ORIGIN);
+        fs::write(&note, origin).map_err(failed("write", &note))?;
+        // A copy that is refreshed each night must not leave a volume each time.
+        let is_related =
+            origin == name || fs::read_to_string(path.join(ORIGIN)).is_ok_and(|it| it == origin);
+        let has_files = |data: PathBuf| !is_empty(&data).unwrap_or(false);
+        let keeps =
+            old.is_some() && has_files(self.data(name)) && !(is_related && has_files(new.data()));
+        let kept = keeps.then(|| format!("{name:.STEM_MAX$}.replaced-{:.12}", random_name()));
         crate::failpoint!("volume.restore.unpacked");
+        // Before the exchange, because a daemon that starts deletes all temporary directories.
+        let other =
+            kept.as_ref().map_or_else(|| new.path().to_owned(), |it| self.directory.join(it));
+        fs::rename(new.path(), &other).map_err(failed("create", &other))?;
         let how = if path.exists() { RenameFlags::EXCHANGE } else { RenameFlags::empty() };
-        let renamed = renameat_with(CWD, new.path(), CWD, &path, how).map_err(Into::into);
+        let renamed = renameat_with(CWD, &other, CWD, &path, how).map_err(Into::into);
         renamed.and_then(|()| sync(&self.directory)).map_err(failed("replace", &path))?;
         let volume = self.get(name)?;
         if old.is_none() {
             announce("create", &volume);
         }
         announce("restore", &volume);
-        Ok(())
+        if let Some(kept) = &kept {
+            announce("create", &self.get(kept)?);
+        }
+        Ok(kept)
     }
 }

@@ -10,7 +10,11 @@ use weft_model::spec::check_volume_name;
 use weft_proto::convert::status::hinted;
 use weft_proto::v1;
 use weft_worker_runtime::volumes::{self, Scratch};
-use weft_worker_transfer::{Error, Pipe, Progress, archive::Reader, pipe};
+use weft_worker_transfer::{
+    Error, Pipe, Progress,
+    archive::{Manifest, Reader},
+    pipe,
+};
 
 use super::{discard, on_volumes, scratch, status, users};
 use crate::api::{Sources, blocking};
@@ -53,9 +57,9 @@ async fn replace(
     let directory = scratch.data();
     let unpack = move || -> Result<_, Error> {
         let reader = Reader::new(decompress(archive).map_err(Error::Stream)?)?;
-        Ok((reader.manifest().labels.clone(), reader.unpack(&directory, &progress)?))
+        Ok((reader.manifest().clone(), reader.unpack(&directory, &progress)?))
     };
-    let (mut labels, counts) =
+    let (Manifest { name: origin, mut labels, .. }, counts) =
         blocking(unpack).await?.map_err(|error| status(&error, WITHOUT_SPACE))?;
     // It would let `volume prune` remove the volume.
     labels.remove(volumes::ANONYMOUS);
@@ -63,8 +67,11 @@ async fn replace(
     check_unused(sources, &name).await?;
     let mark = volumes::bound(&sources.assigned.borrow().1).remove(&name);
     let generation = mark.map_or(0, |mark| mark.generation);
-    on_volumes(sources, move |all| all.replace_files(&name, &scratch, &labels, generation)).await?;
-    Ok(v1::RestoreVolumeResponse { files: counts.files, bytes: counts.bytes })
+    let kept = on_volumes(sources, move |all| {
+        all.replace_files(&name, &scratch, &origin, &labels, generation)
+    });
+    let kept = kept.await?.unwrap_or_default();
+    Ok(v1::RestoreVolumeResponse { files: counts.files, bytes: counts.bytes, kept })
 }
 
 async fn check_unused(sources: &Sources, name: &str) -> Result<(), Status> {
