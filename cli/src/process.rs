@@ -135,6 +135,7 @@ fn with_streams<T>(
         terminal,
         now: jiff::Timestamp::now,
         docker_config: ConfigFile::of_user(),
+        warnings: Default::default(),
     }));
     // A thread may still be blocked on reading standard input.
     runtime.shutdown_background();

@@ -17,6 +17,7 @@ use futures::{Stream, StreamExt, TryStreamExt, stream};
 pub use self::{
     progress::{LayerEvent, LayerState},
     resolve::{Resolved, resolve},
+    select::config,
     select::find,
 };
 use crate::{

@@ -1,6 +1,7 @@
 //! Volumes of the connected node.
 
 pub mod cluster;
+pub mod unnamed;
 
 use tonic::{Code, Status};
 use weft_client::{Client, request_id, retry};

@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout_at};
 use tonic::{Code, Status, Streaming};
 use weft_client::Client;
 use weft_docker_types::text::escape::{one_line, what};
-use weft_model::stack;
+use weft_model::{spec::ROOTFS, stack};
 use weft_proto::v1::{self, watch_response::Object};
 
 pub use track::{Goal, Target};
@@ -24,7 +24,7 @@ use self::{
     draw::{Printer, Unit},
     track::{Tracker, Verdict, View},
 };
-use super::{Context, MAX_PARALLEL, schedule};
+use super::{Context, MAX_PARALLEL, schedule, unnamed_volumes};
 use crate::error::{CliError, Result};
 
 /// How long all tasks must run before the services count as stable. A command that fails at once
@@ -72,6 +72,14 @@ pub async fn wait(
     if waiter.run(context).await? == End::Stalled {
         waiter.give_up();
     }
+    // An image without a pin may have been unknown until a node pulled it.
+    let services = waiter.services.iter().map(|it| it.tracker.service());
+    let unpinned = services.filter(|service| {
+        let container = service.spec.as_ref().and_then(|spec| spec.container.as_ref());
+        container.is_some_and(|it| it.image_pin.is_none() && !it.image.starts_with(ROOTFS))
+    });
+    let unpinned = unpinned.map(|service| service.id.clone()).collect();
+    unnamed_volumes::of_services(client, unpinned, context).await?;
     waiter.report(context).await
 }
 

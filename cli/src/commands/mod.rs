@@ -31,7 +31,7 @@ pub mod login;
 pub mod logs;
 pub mod network;
 pub mod node;
-mod notices;
+pub mod notices;
 pub mod overview;
 pub mod plugin;
 pub mod policy;
@@ -60,6 +60,7 @@ pub mod stats;
 pub mod terminal;
 pub mod trace;
 mod ui;
+mod unnamed_volumes;
 pub mod volume;
 mod volume_backup;
 mod volume_list;
@@ -104,6 +105,7 @@ pub struct Context<'a> {
     /// Docker's configuration file with the user's credentials for registries. `None` without a
     /// home directory.
     pub docker_config: Option<ConfigFile>,
+    pub warnings: notices::Warnings,
 }
 
 impl Context<'_> {
@@ -159,7 +161,7 @@ impl Context<'_> {
 }
 
 pub async fn run(client: &Client, command: Command, context: &mut Context<'_>) -> Result {
-    match command {
+    let result = match command {
         Command::Cluster(command) => cluster::run(client, command, context).await,
         Command::Node(command) => node::run(client, command, context).await,
         Command::Network(command) => network::run(client, command, context).await,
@@ -209,7 +211,8 @@ pub async fn run(client: &Client, command: Command, context: &mut Context<'_>) -
         | Command::System(SystemCommand::Reset(_) | SystemCommand::DialStdio) => {
             Err(CliError::refused("weft", "this command does not use a daemon connection"))
         }
-    }
+    };
+    result.and(notices::release(context))
 }
 
 async fn container_verb(client: &Client, verb: Verb, context: &mut Context<'_>) -> Result {

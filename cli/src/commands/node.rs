@@ -37,6 +37,9 @@ pub async fn run(client: &Client, command: NodeCommand, context: &mut Context<'_
         NodeCommand::Links(args) => list_links(client, &args, context).await,
         NodeCommand::Update(args) => {
             let (name, rotate) = (args.node.clone(), args.rotate_key);
+            if args.availability.map(availability) == Some(v1::Availability::Drain) {
+                super::unnamed_volumes::of_node(client, &name, context).await?;
+            }
             if has_spec_changes(&args) {
                 let notices = update(client, "node update", request(args)).await?;
                 print_notices(&notices, context)?;
@@ -48,6 +51,7 @@ pub async fn run(client: &Client, command: NodeCommand, context: &mut Context<'_
         }
         NodeCommand::Drain(args) => {
             let node = get_node(client, &args.node).await?;
+            super::unnamed_volumes::of_node(client, &node.id, context).await?;
             super::volume_move::drain(client, node, &args, context).await
         }
         NodeCommand::Promote(args) => {

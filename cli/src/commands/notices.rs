@@ -1,13 +1,43 @@
 //! Warnings that come with the answers of a daemon.
 
-use std::cell::RefCell;
+use std::{cell::RefCell, collections::BTreeSet};
 
 use super::Context;
 use weft_docker_types::text::escape::one_line;
 
 use crate::error::Result;
 
+/// Puts the warnings of lost data first, and prints each of them once.
+#[derive(Default)]
+pub struct Warnings {
+    losses: BTreeSet<String>,
+    held: Option<Vec<String>>,
+}
+
 pub fn warn(text: &str, context: &mut Context<'_>) -> Result {
+    match &mut context.warnings.held {
+        _ if context.warnings.losses.contains(text) => {}
+        Some(held) => held.push(text.to_owned()),
+        None => print(text, context)?,
+    }
+    Ok(())
+}
+
+pub(super) fn warn_of_loss(mut texts: Vec<String>, context: &mut Context<'_>) -> Result {
+    texts.retain(|text| context.warnings.losses.insert(text.clone()));
+    texts.iter().try_for_each(|text| print(text, context))
+}
+
+/// Holds back all warnings but those of lost data, until [`release`] or the end of the command.
+pub(super) fn hold(context: &mut Context<'_>) {
+    context.warnings.held.get_or_insert_default();
+}
+
+pub(super) fn release(context: &mut Context<'_>) -> Result {
+    context.warnings.held.take().iter().flatten().try_for_each(|text| warn(text, context))
+}
+
+fn print(text: &str, context: &mut Context<'_>) -> Result {
     Ok(writeln!(context.err, "warning: {}", one_line(text))?)
 }
 

@@ -145,6 +145,10 @@ impl Secrets<'_> {
         let what = what(&self.command("update"), &args.name);
         let data = args.file.map(|file| self.read(&what, &file)).transpose()?;
         let before = self.get("update", &args.name).await?;
+        if data.is_some() {
+            let users = before.services.keys().cloned().collect();
+            super::unnamed_volumes::of_services(self.client, users, context).await?;
+        }
         let request = v1::UpdateSecretRequest {
             kind: self.wire_kind(),
             secret: before.id,

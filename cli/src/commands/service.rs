@@ -18,8 +18,8 @@ use super::{
     details,
     image::{credentials, pin},
     logs, network,
-    notices::{each_with_notices, print_notices, warn},
-    service_actions, service_plan, service_spec, service_stats, style,
+    notices::{self, each_with_notices, print_notices, warn},
+    service_actions, service_plan, service_spec, service_stats, style, unnamed_volumes,
 };
 use crate::{
     args::{
@@ -52,6 +52,7 @@ pub async fn run(client: &Client, command: ServiceCommand, context: &mut Context
         ServiceCommand::Logs(args) => logs::service(client, &args, context).await,
         ServiceCommand::Stats(args) => service_stats::run(client, &args, context).await,
         ServiceCommand::Rm(args) => {
+            unnamed_volumes::of_services(client, args.services.clone(), context).await?;
             let remove = async |name: &str| remove(client, name).await;
             each_with_notices(&args.services, remove, context).await
         }
@@ -76,10 +77,13 @@ fn random_name() -> String {
 async fn create(client: &Client, args: &ServiceCreateArgs, context: &mut Context<'_>) -> Result {
     let mut spec = service_spec::create(args, &random_name())?;
     let what = what("service create", &spec.name);
+    notices::hold(context);
     warn_of_unused(&spec, context)?;
     let image = pin::image_of(&spec);
     let missing = pin::Missing::of(true, args.wait.detach);
     pin::resolve(client, &what, image, args.settings.pin, missing, context).await?.apply(&mut spec);
+    unnamed_volumes::of_specs(client, std::slice::from_ref(&spec), context).await?;
+    notices::release(context)?;
     let is_scheduled = spec.schedule.is_some();
     let request = v1::CreateServiceRequest { spec: Some(spec), request_id: request_id() };
     let answer = call!(client, &what, services.create(request))?;
@@ -97,6 +101,22 @@ fn warn_of_unused(spec: &v1::ServiceSpec, context: &mut Context<'_>) -> Result {
     let logs = spec.container.iter().flat_map(|container| &container.log);
     logs.flat_map(|log| UnusedLog::among(&log.driver, &log.options).warnings())
         .try_for_each(|warning| warn(&warning, context))
+}
+
+/// Names the volumes without a name that a service has, and those that it gets with a new spec.
+async fn warn_of_unnamed(
+    client: &Client,
+    before: &v1::Service,
+    spec: &v1::ServiceSpec,
+    context: &mut Context<'_>,
+) -> Result {
+    unnamed_volumes::of_services(client, vec![before.id.clone()], context).await?;
+    if before.running_tasks == 0
+        || before.spec.as_ref().is_some_and(|it| it.container != spec.container)
+    {
+        unnamed_volumes::of_specs(client, std::slice::from_ref(spec), context).await?;
+    }
+    notices::release(context)
 }
 
 /// Waits until the service has converged, unless `--detach` is given.
@@ -298,12 +318,16 @@ async fn change(
     name: &str,
     (force, refuse_if_stuck): (bool, bool),
     change: impl Fn(&mut v1::ServiceSpec) -> Result,
+    context: &mut Context<'_>,
 ) -> Result<(v1::Service, v1::Service)> {
     let mut conflicts = 0;
     loop {
         let before = get(client, command, name).await?;
         let mut spec = before.spec.clone().unwrap_or_default();
         change(&mut spec)?;
+        if conflicts == 0 {
+            warn_of_unnamed(client, &before, &spec, context).await?;
+        }
         let request =
             v1::UpdateServiceRequest { refuse_if_stuck, ..update_request(&before, spec, force) };
         let result = retry!(client, services.update(request)).await;
@@ -336,6 +360,7 @@ async fn update(client: &Client, args: &ServiceUpdateArgs, context: &mut Context
     };
     let id_of =
         |name: &str| names.iter().find(|(_, known)| *known == name).map(|(id, _)| id.clone());
+    notices::hold(context);
     let pinned = pin_update(client, args, context).await?;
     let mut given = v1::ServiceSpec::default();
     changes.settings.log.apply(given.container.insert(v1::ContainerSpec::default()));
@@ -345,16 +370,18 @@ async fn update(client: &Client, args: &ServiceUpdateArgs, context: &mut Context
         let mut spec = before.spec.clone().unwrap_or_default();
         pinned.apply(&mut spec);
         service_spec::update(&mut spec, changes, id_of)?;
+        warn_of_unnamed(client, &before, &spec, context).await?;
         let request = update_request(&before, spec, changes.force);
         return service_plan::print(client, &args.service, request, context).await;
     }
     // A command that waits would only fail later, and leave the update begun.
     let options = (changes.force, !args.wait.detach);
-    let (before, after) = change(client, "service update", &args.service, options, |spec| {
+    let edit = |spec: &mut _| {
         pinned.apply(spec);
         service_spec::update(spec, changes, id_of)
-    })
-    .await?;
+    };
+    let (before, after) =
+        change(client, "service update", &args.service, options, edit, context).await?;
     context.line(&args.service)?;
     let goal = if changes.force && after.runs.is_some() { Goal::Run } else { Goal::Converge };
     wait_converged(client, after, Some(&before), goal, args.wait, context).await
@@ -383,11 +410,8 @@ async fn scale(client: &Client, args: &ServiceScaleArgs, context: &mut Context<'
     let mut scaled = Vec::new();
     let mut failed = None;
     for (name, replicas) in &args.scales {
-        let result = change(client, "service scale", name, (false, false), |spec| {
-            service_spec::scale(spec, *replicas)
-        })
-        .await;
-        match result {
+        let edit = |spec: &mut _| service_spec::scale(spec, *replicas);
+        match change(client, "service scale", name, (false, false), edit, context).await {
             Ok((before, after)) => {
                 context.line(&format!("{name} scaled to {replicas}"))?;
                 print_notices(&after.notices, context)?;
@@ -411,6 +435,9 @@ async fn rollback(
     context: &mut Context<'_>,
 ) -> Result {
     let before = get(client, "service rollback", &args.service).await?;
+    if let Some(previous) = &before.previous_spec {
+        warn_of_unnamed(client, &before, previous, context).await?;
+    }
     let request =
         v1::RollbackServiceRequest { service: before.id.clone(), request_id: request_id() };
     let answer =

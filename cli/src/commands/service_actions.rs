@@ -35,6 +35,7 @@ pub(super) async fn rebalance(
 ) -> Result {
     let (service, plan) = (args.service.clone(), args.plan);
     let what = what("service rebalance", &service);
+    super::unnamed_volumes::of_services(client, vec![service.clone()], context).await?;
     let request = v1::RebalanceServiceRequest { service, plan, request_id: request_id() };
     let answer = call!(client, &what, services.rebalance(request))?;
     let width = answer.moves.iter().map(|it| it.task_name.len()).max().unwrap_or(0);

@@ -33,6 +33,7 @@ const COLUMNS: Columns =
 pub async fn run(client: &Client, command: StackCommand, context: &mut Context<'_>) -> Result {
     match command {
         StackCommand::Deploy(args) => {
+            super::notices::hold(context);
             let (what, mut deployment) = ("stack deploy", files::deployment(&args, context)?);
             build::build(client, &args, &mut deployment, context).await?;
             let deployed = deploy::deploy(client, what, deployment, &args.flags, context).await?;

@@ -189,6 +189,11 @@ pub(super) async fn restore(
             CliError::refused(&what, why).or_hint(format!("weft volume bind {name} {hostname}"))
         })?;
         print_notices(&bound.notices, context)?;
+    } else if !found.doubt.is_empty() {
+        warn(
+            &format!("{}; to use these files: weft volume bind {name} {hostname}", found.doubt),
+            context,
+        )?;
     }
     let size = amount(restored.bytes, restored.files);
     context.line(&one_line(&format!("Restored {name} on {hostname}: {size}.")))

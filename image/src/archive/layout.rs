@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use super::oci::{self, Blobs};
 use super::{Error, INDEX, Loaded, REF_NAME, blob_path, json};
+use crate::config::ImageConfig;
 use crate::digest::Digest;
 use crate::manifest::{Descriptor, Index};
 use crate::platform::Platform;
@@ -25,6 +26,14 @@ impl LayoutPath {
             }
             _ => LayoutPath { dir: text.into(), tag: None },
         }
+    }
+
+    /// Returns the config of the image that [`Store::load_layout`] would load.
+    pub fn config(&self, platform: &Platform) -> Result<ImageConfig, Error> {
+        let index: Index = json(INDEX, &read(&self.dir.join(INDEX))?)?;
+        let document = |digest: &Digest| Layout(&self.dir).document(digest);
+        let (_, manifest) = oci::find(&document, select(&index, self, platform)?, platform)?;
+        json(&blob_path(&manifest.config.digest), &document(&manifest.config.digest)?)
     }
 }
 

@@ -59,7 +59,10 @@ pub(super) async fn platform_of(
     repository: &Repository,
     manifest: &Manifest,
 ) -> Result<Platform, Error> {
-    let config = repository.config(&manifest.config).await?;
-    let config: ImageConfig = json::from_slice(&config).map_err(Error::Config)?;
-    Ok(config.platform().normalized())
+    Ok(config(repository, &manifest.config).await?.platform().normalized())
+}
+
+/// Reads the config of an image from its registry.
+pub async fn config(repository: &Repository, blob: &Descriptor) -> Result<ImageConfig, Error> {
+    json::from_slice(&repository.config(blob).await?).map_err(Error::Config)
 }

@@ -45,6 +45,27 @@ impl ServiceImageService for Api {
         };
         Ok(Response::new(v1::ResolveImageResponse { pin, warning, missing }))
     }
+
+    async fn list_volumes(
+        &self,
+        request: Request<v1::ImageVolumesRequest>,
+    ) -> Answer<v1::ImageVolumesResponse> {
+        let (manager, mut request) = (self.manager()?, request.into_inner());
+        for is_own in [true, false] {
+            let list = |mut client: Client| {
+                let request = request.clone();
+                async move { client.list_volumes(request).await }
+            };
+            let selected = |node: &Node| (node.id == manager.node()) == is_own;
+            if let Some((_, found)) = ask_nodes(&manager, selected, list).await.pop() {
+                return Ok(Response::new(found));
+            }
+            // Other nodes get no credentials, and look only at their own images.
+            request.credentials = None;
+            request.pin.iter_mut().for_each(|pin| pin.digest.clear());
+        }
+        Err(Status::not_found("no node has the image"))
+    }
 }
 
 async fn in_registry(

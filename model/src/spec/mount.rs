@@ -177,6 +177,14 @@ impl Mount {
     }
 }
 
+/// Returns the warning for a volume without a name in the tasks of a service.
+pub fn unnamed_volume_warning(service: &str, target: &str) -> String {
+    format!(
+        "the volume of {service} at {target} has no name, so its data is deleted with each task; \
+         only a named volume at exactly that path keeps data"
+    )
+}
+
 /// Accepts the volume names that Docker accepts.
 pub fn check_volume_name(name: &str) -> Result<(), Invalid> {
     let clean = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte));

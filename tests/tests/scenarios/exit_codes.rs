@@ -31,7 +31,7 @@ fn failed_backup_of_the_cluster_keeps_the_former_one_with_its_key() {
     let lab = Lab::cluster("exit-backup", 1, 0);
     let sh = |script: &str| shell(&lab, 1, script);
     sh("mkdir small; mount -t tmpfs -o size=256k none small; echo pass | weft secret create db -
-        weft cluster backup small/saved; cp -r small before
+        weft cluster backup small/saved; echo of an earlier root >>small/saved.key; cp -r small before
         head -c 500000 /dev/urandom | weft config create big -")
     .ok();
     sh("weft cluster backup small/saved").refused(1, &["No space left"]);

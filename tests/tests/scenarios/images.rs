@@ -6,6 +6,7 @@ mod registries;
 mod sending;
 mod services;
 mod settings;
+mod unnamed_volumes;
 
 use std::time::Duration;
 

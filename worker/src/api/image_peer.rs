@@ -78,6 +78,16 @@ impl ImagePeerService for ImagePeerApi {
         self.0.pin_local(request.into_inner().image).map(Response::new).map_err(image_status)
     }
 
+    async fn list_volumes(
+        &self,
+        request: Request<v1::ImageVolumesRequest>,
+    ) -> Reply<v1::ImageVolumesResponse> {
+        let config = self.0.config_of(request.into_inner()).await.map_err(image_status)?;
+        Ok(Response::new(v1::ImageVolumesResponse {
+            paths: config.config.volumes.into_keys().collect(),
+        }))
+    }
+
     async fn list_blobs(
         &self,
         request: Request<v1::SearchBlobsRequest>,

@@ -2,6 +2,7 @@
 
 mod backup;
 mod restore;
+mod unnamed;
 mod users;
 
 use std::{io, sync::Arc};

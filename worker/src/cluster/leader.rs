@@ -74,7 +74,7 @@ impl Leader {
     /// Returns the name of the other node to which a volume is bound, if the managers can be asked.
     pub async fn other_home(&self, volume: &str) -> Option<String> {
         self.session_status.borrow().manager?;
-        let own = self.identity.borrow().as_ref()?.subject().name.clone();
+        let own = self.identity.borrow().as_ref()?.subject().node_id;
         let request = || LocateVolumeRequest { name: volume.to_owned() };
         let get = |channel| async move { BindingServiceClient::new(channel).get(request()).await };
         let binding = self.call_any(get).await.ok()?.into_inner().binding?;

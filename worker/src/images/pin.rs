@@ -1,17 +1,22 @@
 //! Pins: the images that a name refers to at one time.
 
 use weft_image::{
+    archive::LayoutPath,
     auth::Credentials,
+    config::ImageConfig,
     digest::Digest,
     manifest::{Descriptor, Index},
     name::ImageName,
     platform::Platform,
     pull::{self, Resolved},
 };
-use weft_model::{id::SHORT, spec::ImagePin};
+use weft_model::{
+    id::SHORT,
+    spec::{ImagePin, OCI_LAYOUT},
+};
 use weft_proto::v1;
 
-use super::{Error, Images, is_digits};
+use super::{Error, Images, credentials_of, is_digits};
 
 /// Returns the ID of the pin's image for this node.
 pub(super) fn own_id(pin: &ImagePin) -> Result<Digest, Error> {
@@ -40,6 +45,33 @@ impl Images {
         let Resolved { digest, ids } = self.with_credentials(name, credentials, resolve).await?;
         let platforms = ids.iter().map(|(platform, id)| (platform.to_string(), id.to_string()));
         Ok(v1::ImagePin { image, digest: digest.to_string(), platforms: platforms.collect() })
+    }
+
+    /// Returns the config of an image, without pulling or loading it.
+    pub(crate) async fn config_of(
+        &self,
+        request: v1::ImageVolumesRequest,
+    ) -> Result<ImageConfig, Error> {
+        let v1::ImageVolumesRequest { image, pin, credentials } = request;
+        if let Some(layout) = image.strip_prefix(OCI_LAYOUT).map(LayoutPath::parse) {
+            return self.blocking(move |_| Ok(layout.config(&Platform::host())?)).await;
+        }
+        let pin = match pin {
+            Some(pin) => pin,
+            None => self.pin_local(image.clone())?,
+        };
+        let ids: Vec<Digest> = pin.platforms.values().flat_map(|id| id.parse()).collect();
+        if let Some(config) = ids.iter().find_map(|id| self.store.config(id).ok()) {
+            return Ok(config);
+        }
+        let Some(id) = ids.first().filter(|_| !pin.digest.is_empty()) else {
+            return Err(Error::NotFound(image));
+        };
+        let (name, blob) = (&ImageName::parse(&image)?, &Descriptor::new("", *id, 0));
+        let read = |credentials| async move {
+            Ok(pull::config(&self.client.repository(name, credentials)?, blob).await?)
+        };
+        self.with_credentials(name, credentials.and_then(credentials_of), read).await
     }
 
     /// Looks up a name or an ID in the store.

@@ -9,7 +9,7 @@ use weft_proto::v1;
 use super::credentials;
 use crate::{
     args::image::PinArgs,
-    commands::Context,
+    commands::{Context, notices::warn},
     error::{CliError, Result},
 };
 
@@ -80,7 +80,7 @@ pub async fn resolve(
         return Err(CliError::refused(what, why).or_hint(hint));
     }
     if !answer.warning.is_empty() {
-        writeln!(context.err, "warning: {}", one_line(&answer.warning))?;
+        warn(&answer.warning, context)?;
     }
     Ok(Pinned { pin: answer.pin, credentials })
 }

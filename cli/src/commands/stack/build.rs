@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use weft_client::Client;
-use weft_image::{archive::Packed, name::ImageName, platform::Platform};
+use weft_image::{archive::Packed, config::ImageConfig, json, name::ImageName, platform::Platform};
+use weft_operations::volumes::unnamed;
 use weft_proto::v1;
 
 use crate::{
@@ -11,6 +12,7 @@ use crate::{
     commands::{
         Context,
         image::{destination::Destination, tool::scratch},
+        notices::warn_of_loss,
     },
     error::{CliError, Result},
     stack_file::{Build, Deployment},
@@ -53,6 +55,13 @@ pub(super) async fn build(
         let shared =
             || deployment.builds.values().find(|it| ImageName::parse(&it.image).ok() == name);
         let Some(build) = deployment.builds.get(&spec.name).or_else(shared) else { continue };
+        // With --plan, no node gets the image.
+        for config in
+            built[build].1.iter().flat_map(|it| json::from_slice::<ImageConfig>(&it.config))
+        {
+            let declared = Vec::from_iter(config.config.volumes.into_keys());
+            warn_of_loss(unnamed::warnings(&spec.name, &container.mounts, &declared), context)?;
+        }
         let ids = built[build].1.iter().map(|it| (it.platform.to_string(), it.id().to_string()));
         let (image, platforms) = (container.image.clone(), ids.collect());
         container.image_pin = Some(v1::ImagePin { image, digest: String::new(), platforms });

@@ -7,18 +7,18 @@ use weft_docker_types::text::escape::one_line;
 use weft_model::stack;
 use weft_proto::v1::{self, StackAction};
 
-use super::{print_made, remove};
+use super::{print_made, remove, stack_of};
 use crate::{
     args::{
         image::PinArgs,
         stack::{DeployFlags, ResolveImage},
     },
-    commands::notices::{print_notices, warn},
+    commands::notices::{self, print_notices, warn},
     commands::{
         Context,
         converge::{self, Goal, Target},
         image::pin,
-        route, service, service_plan,
+        route, service, service_plan, unnamed_volumes,
     },
     error::{CliError, Result},
     stack_file::Deployment,
@@ -36,6 +36,14 @@ pub async fn deploy(
     let mut request = std::mem::take(&mut deployment.request);
     let before = services(client, what).await?;
     pin_images(client, &mut request.services, &before, &deployment.unbuilt, flags, context).await?;
+    let touched = before.iter().filter(|(name, service)| {
+        request.services.iter().any(|spec| spec.name == **name)
+            || stack_of(service) == Some(&request.prune)
+    });
+    let touched = touched.map(|(_, service)| service.id.clone()).collect();
+    unnamed_volumes::of_services(client, touched, context).await?;
+    unnamed_volumes::of_specs(client, &request.services, context).await?;
+    notices::release(context)?;
     (request.plan, request.request_id) = (flags.plan, request_id());
     request.refuse_if_stuck = !flags.wait.detach;
     let answer = retry!(client, stacks.deploy(request.clone()));

@@ -6,10 +6,10 @@ use weft_client::{Client, call, request_id};
 use weft_docker_types::text::escape::what;
 use weft_proto::v1;
 
-use super::{nothing_found, print_made};
+use super::{nothing_found, print_made, services_of};
 use crate::{
     args::stack::StackRmArgs,
-    commands::{Context, notices::warn},
+    commands::{Context, notices::warn, unnamed_volumes},
     error::{CliError, Result},
 };
 
@@ -22,6 +22,9 @@ pub(super) async fn stacks(
     context: &mut Context<'_>,
 ) -> Result {
     for stack in &args.stacks {
+        let services = services_of(client, &what("stack rm", stack), stack).await?;
+        let ids = services.into_iter().map(|service| service.id).collect();
+        unnamed_volumes::of_services(client, ids, context).await?;
         let changes = remove(client, stack, Vec::new()).await?.changes;
         if changes.is_empty() {
             nothing_found(stack, context)?;

@@ -111,7 +111,7 @@ serve!(VolumeService, fake, {
         let name = if request.name.is_empty() { "f".repeat(64) } else { request.name.clone() };
         fake.state().created_volumes.push(request);
         let volume = Volume { name, ..Default::default() };
-        CreateVolumeResponse { volume: Some(volume) }
+        CreateVolumeResponse { volume: Some(volume), warnings: Vec::new() }
     }
     fn list(request: ListVolumesRequest) -> ListVolumesResponse {
         let volumes = fake.state().volumes.clone();

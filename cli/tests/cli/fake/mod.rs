@@ -209,6 +209,7 @@ impl Daemon {
             terminal,
             now: || jiff::Timestamp::from_second(NOW).unwrap(),
             docker_config: Some(ConfigFile::new(self.docker_config())),
+            warnings: Default::default(),
         };
         let result = weft_cli::commands::run(&client, cli.command, &mut context).await;
         Outcome::of(result, out, err)

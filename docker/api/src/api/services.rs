@@ -7,6 +7,7 @@ use weft_docker_types::{
     objects,
     text::escape::shown,
 };
+use weft_operations::volumes::unnamed;
 use weft_proto::{v1, well_known::FieldMask};
 
 use crate::{Call, Error, Reply, Result, Rule, filter, reply};
@@ -87,7 +88,15 @@ async fn apply(call: &Call, spec: &mut v1::ServiceSpec) -> Result<(bool, Vec<Str
         }
         container.image_pin = answer.pin;
     }
+    let declared =
+        unnamed::declared(call.client(), container, spec.registry_credentials.clone()).await;
+    warnings.splice(..0, unnamed::warnings(&spec.name, &container.mounts, &declared));
     Ok((force, warnings))
+}
+
+fn add(warnings: &mut Vec<String>, mut notices: Vec<String>) {
+    notices.retain(|notice| !warnings.contains(notice));
+    warnings.extend(notices);
 }
 
 pub async fn create(call: &Call) -> Reply {
@@ -102,7 +111,7 @@ pub async fn create(call: &Call) -> Reply {
     for notice in &service.notices {
         tracing::warn!("{notice}");
     }
-    warnings.extend(service.notices);
+    add(&mut warnings, service.notices);
     reply::created(Changed { id: service.id, warnings })
 }
 
@@ -136,7 +145,7 @@ pub async fn update(call: &Call, name: &str) -> Reply {
         })
     )
     .await?;
-    warnings.extend(answer.service.unwrap_or_default().notices);
+    add(&mut warnings, answer.service.unwrap_or_default().notices);
     reply::json(Changed { id: String::new(), warnings })
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use weft_model::{
     Node, NodeId, Service, State, Task,
     object::{NodePlugin, NodeVolumes, Slot},
-    spec::{Availability, ContainerSpec, Mount, UpdateOrder},
+    spec::{Availability, ContainerSpec, Mount, UpdateOrder, unnamed_volume_warning},
 };
 
 use super::{Home, home, is_exclusive, needs_binding, node_name, sharing, slots, uses};
@@ -41,12 +41,10 @@ pub fn of_service(state: &State, service: &Service) -> Vec<String> {
         ));
     }
     notices.extend(mounts.iter().filter_map(|mount| ignored_options(state, service, mount)));
-    notices.extend(anonymous(&service.spec.container).map(|target| {
-        let name = &service.spec.name;
-        format!(
-            "the volume of {name} at {target} has no name, so its data is deleted with each task"
-        )
-    }));
+    notices.extend(
+        anonymous(&service.spec.container)
+            .map(|target| unnamed_volume_warning(&service.spec.name, target)),
+    );
     notices.dedup();
     notices
 }
@@ -209,8 +207,8 @@ pub fn of_removed_service(state: &State, service: &Service) -> Vec<String> {
         ))
     };
     let name = &service.spec.name;
-    let deleted = anonymous(&service.spec.container)
-        .map(|target| format!("the volume of {name} at {target} has no name, and is deleted"));
+    let deleted =
+        anonymous(&service.spec.container).map(|target| unnamed_volume_warning(name, target));
     in_use(state, service).iter().filter_map(kept).take(MAX).chain(deleted).collect()
 }
 

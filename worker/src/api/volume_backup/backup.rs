@@ -15,7 +15,7 @@ use weft_worker_runtime::{Suspended, events};
 use weft_worker_transfer::archive::{self, Compression, Manifest};
 use weft_worker_transfer::{Error, Mirror, Pass, Progress, is_settled, measure};
 
-use super::{discard, on_volumes, scratch, status, users};
+use super::{discard, on_volumes, scratch, status, unnamed, users};
 use crate::api::{Sources, blocking, internal, parts::PART, refusal};
 
 const REPORT_EVERY: Duration = Duration::from_millis(200);
@@ -70,6 +70,10 @@ impl Backup {
     }
 
     async fn make(&mut self) -> Result<(), Status> {
+        let (name, mode) = (self.volume.name.clone(), self.mode);
+        let users = users::of(&self.sources, &name).await?;
+        let check = move |all: &Volumes| Ok(unnamed::check(all, &name, &users, mode));
+        self.summary.notices.extend(on_volumes(&self.sources, check).await??);
         self.note_stale_copy();
         if self.mode == BackupMode::Live {
             return self.pack(self.volume.mountpoint.clone()).await;

@@ -17,6 +17,7 @@ pub(super) struct User {
     pub service: Option<String>,
     pub writes: bool,
     pub paused: bool,
+    pub mounts: Vec<Mount>,
 }
 
 /// Returns them in the order of their IDs.
@@ -35,6 +36,7 @@ pub(super) async fn of(sources: &Sources, volume: &str) -> Result<Vec<User>, Sta
             name: config.spec.labels.get(labels::TASK_NAME).unwrap_or(&config.name).clone(),
             service: config.spec.labels.get(labels::SERVICE_NAME).cloned(),
             paused: found.paused,
+            mounts: config.spec.mounts.clone(),
         })
     };
     let mut users: Vec<User> = sources.all().await?.into_iter().filter_map(user).collect();

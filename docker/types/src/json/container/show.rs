@@ -172,7 +172,8 @@ fn is_long(run: Option<&v1::RunSpec>) -> impl Fn(&v1::Mount) -> bool + '_ {
     }
 }
 
-fn is_anonymous(mount: &v1::Mount) -> bool {
+/// Returns whether a mount is of a volume that the user has given no name.
+pub fn is_anonymous(mount: &v1::Mount) -> bool {
     mount.r#type == "volume"
         && (mount.source.is_empty() || mount.volume_labels.contains_key(ANONYMOUS))
 }

@@ -1,0 +1,82 @@
+//! Warns of volumes without a name before a command starts or ends the tasks that have them.
+
+use std::{
+    collections::{BTreeMap, btree_map::Entry},
+    time::Duration,
+};
+
+use futures::{StreamExt as _, stream};
+use weft_client::Client;
+use weft_image::name::ImageName;
+use weft_operations::volumes::unnamed;
+use weft_proto::v1;
+
+use super::{Context, MAX_PARALLEL, image::credentials, notices::warn_of_loss, service};
+use crate::error::Result;
+
+/// Time for the list of tasks. If the managers do not answer, the command itself reports that.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// Warns of the volumes that new tasks of these specs get.
+pub(super) async fn of_specs(
+    client: &Client,
+    specs: &[v1::ServiceSpec],
+    context: &mut Context<'_>,
+) -> Result {
+    let mut declared = BTreeMap::new();
+    for spec in specs {
+        let Some(container) = &spec.container else { continue };
+        let pin = container.image_pin.as_ref();
+        let key = (&container.image, pin.map(|pin| &pin.platforms));
+        if let Entry::Vacant(new) = declared.entry(key) {
+            let is_remote = pin.is_some_and(|pin| !pin.digest.is_empty());
+            let name = ImageName::parse(&container.image).ok().filter(|_| is_remote);
+            let own =
+                name.and_then(|it| context.docker_config.as_ref()?.credentials(&it.host).ok()?);
+            new.insert(unnamed::declared(client, container, own.map(credentials::message)).await);
+        }
+        warn_of_loss(unnamed::warnings(&spec.name, &container.mounts, &declared[&key]), context)?;
+    }
+    Ok(())
+}
+
+/// Warns of the volumes that the tasks of these services have.
+pub(super) async fn of_services(
+    client: &Client,
+    services: Vec<String>,
+    context: &mut Context<'_>,
+) -> Result {
+    let requests =
+        services.into_iter().map(|service| v1::ListTasksRequest { service, ..Default::default() });
+    of_tasks(client, requests.collect(), context).await
+}
+
+/// Warns of the volumes that the tasks on a node have.
+pub(super) async fn of_node(client: &Client, node: &str, context: &mut Context<'_>) -> Result {
+    of_tasks(
+        client,
+        vec![v1::ListTasksRequest { node: node.to_owned(), ..Default::default() }],
+        context,
+    )
+    .await
+}
+
+/// Warns of the volumes that the tasks with a bound volume have besides.
+pub(super) async fn of_users(client: &Client, volume: &str, context: &mut Context<'_>) -> Result {
+    let binding = super::binding::locate(client, volume).await.binding;
+    of_services(client, binding.unwrap_or_default().services, context).await
+}
+
+async fn of_tasks(
+    client: &Client,
+    requests: Vec<v1::ListTasksRequest>,
+    context: &mut Context<'_>,
+) -> Result {
+    let lists = stream::iter(requests).map(|request| async move {
+        let listed =
+            tokio::time::timeout(PATIENCE, service::tasks(client, "service ps", request)).await;
+        listed.ok().and_then(Result::ok).unwrap_or_default()
+    });
+    let tasks = lists.buffered(MAX_PARALLEL).concat().await;
+    warn_of_loss(unnamed::of_tasks(client, tasks).await, context)
+}
