@@ -316,6 +316,9 @@ fn quorum(
         rewound: state.rewound().map(|(at, gap)| (now.since(at), gap)),
         condemned: status.condemned.map(|refusal| refusal.to_string()),
         no_room: manager.store().no_room(),
+        full_disks: (state.nodes().filter(|node| node.in_touch() && node.description.disk_full))
+            .map(|node| node.description.hostname.clone())
+            .collect(),
         full: nearly_full(state),
     }
 }

@@ -1,6 +1,6 @@
 //! `weft volume ...`
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use weft_docker_types::values;
@@ -106,11 +106,21 @@ pub struct VolumeBackupArgs {
     /// Do not compress with zstd; the default for a file whose name ends in .tar
     #[arg(long)]
     pub no_compress: bool,
+    /// Replace a backup that has files even if the volume is empty
+    #[arg(long)]
+    pub allow_empty: bool,
     /// Print only warnings and errors
     #[arg(short, long)]
     pub quiet: bool,
     #[arg(value_name = "VOLUME")]
     pub volume: String,
+}
+
+impl VolumeBackupArgs {
+    /// Returns `None` for standard output.
+    pub fn file(&self) -> Option<&Path> {
+        self.output.as_deref().filter(|path| *path != Path::new("-"))
+    }
 }
 
 #[derive(Debug, Args)]

@@ -37,6 +37,9 @@ pub async fn run(client: &Client, command: NodeCommand, context: &mut Context<'_
         NodeCommand::Links(args) => list_links(client, &args, context).await,
         NodeCommand::Update(args) => {
             let (name, rotate) = (args.node.clone(), args.rotate_key);
+            if args.availability.map(availability) == Some(v1::Availability::Drain) {
+                super::unnamed_volumes::of_node(client, &name, context).await?;
+            }
             if has_spec_changes(&args) {
                 let notices = update(client, "node update", request(args)).await?;
                 print_notices(&notices, context)?;
@@ -48,6 +51,7 @@ pub async fn run(client: &Client, command: NodeCommand, context: &mut Context<'_
         }
         NodeCommand::Drain(args) => {
             let node = get_node(client, &args.node).await?;
+            super::unnamed_volumes::of_node(client, &node.id, context).await?;
             super::volume_move::drain(client, node, &args, context).await
         }
         NodeCommand::Promote(args) => {
@@ -101,7 +105,10 @@ async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Resu
     let own = own.map(|answer| answer.into_inner().node_id).unwrap_or_default();
     let trunc = Trunc::unless(args.no_trunc);
     let rows: Vec<_> = nodes.iter().map(|node| docker::node::row(node, &own, trunc)).collect();
-    list::print(docker::node::COLUMNS, &rows, style(args), context.out)
+    list::print(docker::node::COLUMNS, &rows, style(args), context.out)?;
+    let full =
+        nodes.iter().filter(|_| !args.quiet).filter_map(weft_operations::overview::full_disk);
+    print_notices(&Vec::from_iter(full.map(|it| format!("{}; see: {}", it.text, it.hint))), context)
 }
 
 async fn inspect_nodes(

@@ -7,18 +7,18 @@ use weft_docker_types::text::escape::one_line;
 use weft_model::stack;
 use weft_proto::v1::{self, StackAction};
 
-use super::{print_made, remove};
+use super::{print_made, remove, stack_of};
 use crate::{
     args::{
         image::PinArgs,
         stack::{DeployFlags, ResolveImage},
     },
-    commands::notices::{print_notices, warn},
+    commands::notices::{self, print_notices, warn},
     commands::{
         Context,
         converge::{self, Goal, Target},
         image::pin,
-        route, service, service_plan,
+        route, service, service_plan, unnamed_volumes,
     },
     error::{CliError, Result},
     stack_file::Deployment,
@@ -36,6 +36,14 @@ pub async fn deploy(
     let mut request = std::mem::take(&mut deployment.request);
     let before = services(client, what).await?;
     pin_images(client, &mut request.services, &before, &deployment.unbuilt, flags, context).await?;
+    let touched = before.iter().filter(|(name, service)| {
+        request.services.iter().any(|spec| spec.name == **name)
+            || stack_of(service) == Some(&request.prune)
+    });
+    let touched = touched.map(|(_, service)| service.id.clone()).collect();
+    unnamed_volumes::of_services(client, touched, context).await?;
+    unnamed_volumes::of_specs(client, &request.services, context).await?;
+    notices::release(context)?;
     (request.plan, request.request_id) = (flags.plan, request_id());
     request.refuse_if_stuck = !flags.wait.detach;
     let answer = retry!(client, stacks.deploy(request.clone()));
@@ -47,6 +55,9 @@ pub async fn deploy(
         context.line("No changes")?;
     }
     let warnings: Vec<_> = changes.iter().flat_map(|it| warnings(it, flags.plan)).collect();
+    let pruned =
+        changes.iter().filter(|it| matches!(it.action(), StackAction::Remove | StackAction::InUse));
+    let pruned = pruned.map(|change| change.id.clone()).collect();
     let in_use = if flags.plan {
         changes.iter().try_for_each(|change| print_planned(change, context))?;
         changes.iter().try_for_each(|change| print_notices(&change.notices, context))?;
@@ -56,7 +67,7 @@ pub async fn deploy(
     };
     context.out.flush()?;
     warnings.iter().try_for_each(|warning| warn(warning, context))?;
-    Ok(Deployed { request, before, in_use })
+    Ok(Deployed { request, before, pruned, in_use })
 }
 
 /// Returns the changes by hand that a deployment undoes, and why a service would not start.
@@ -74,6 +85,8 @@ fn warnings(change: &v1::StackChange, is_plan: bool) -> Vec<String> {
 pub struct Deployed {
     request: v1::DeployStackRequest,
     before: Services,
+    /// IDs of the objects that are removed, now or later.
+    pruned: Vec<String>,
     /// Objects to prune when their tasks have stopped.
     in_use: Vec<v1::StackChange>,
 }
@@ -87,7 +100,7 @@ impl Deployed {
         flags: &DeployFlags,
         context: &mut Context<'_>,
     ) -> Result {
-        let Self { request, before, mut in_use } = self;
+        let Self { request, before, pruned, mut in_use } = self;
         if flags.plan || flags.wait.detach {
             return remove::warn_in_use(&in_use, context);
         }
@@ -99,9 +112,8 @@ impl Deployed {
             |(name, service)| Target::new(service, before.get::<String>(&name), Goal::Converge);
         let targets = ordered.into_iter().map(target).collect();
         converge::wait(client, targets, flags.wait.quiet, context).await?;
-        if !in_use.is_empty() {
-            let only = in_use.into_iter().map(|change| change.id).collect();
-            in_use = remove::finish(client, &request.prune, only, context).await?;
+        if !pruned.is_empty() {
+            in_use = remove::finish(client, &request.prune, pruned, context).await?;
         }
         remove::warn_in_use(&in_use, context)?;
         let routes = request.services.iter().flat_map(|spec| &spec.routes);

@@ -97,7 +97,7 @@ pub(super) fn awaits(state: &State, name: &str, node: &Node) -> Obstacle {
 }
 
 /// Returns why no task may start on the copy that a binding names.
-pub(crate) fn doubt(state: &State, binding: &VolumeBinding) -> Option<Obstacle> {
+pub fn doubt(state: &State, binding: &VolumeBinding) -> Option<Obstacle> {
     let (name, bound, mark) = (&binding.name, &binding.hostname, binding.mark);
     if let Some(node) = newer(state, binding) {
         let newer = &node.description.hostname;

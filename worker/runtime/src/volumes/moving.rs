@@ -29,7 +29,7 @@ const OLD_COPY: &str = "old-copy";
 const MOVED: &str = NodeVolumes::MOVED;
 const OLD_COPY_KEPT: Duration = Duration::from_secs(24 * 3_600);
 /// Length to which a name is cut to make room for a suffix.
-const STEM_MAX: usize = 230;
+pub(super) const STEM_MAX: usize = 230;
 
 impl Volume {
     pub(super) fn is_old_copy(&self) -> bool {

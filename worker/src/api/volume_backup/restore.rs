@@ -4,14 +4,22 @@ use std::sync::Arc;
 
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Code, Status, Streaming};
+use weft_image::compression::decompress;
+use weft_model::assignments::{Item, Key};
 use weft_model::spec::check_volume_name;
 use weft_proto::convert::status::hinted;
 use weft_proto::v1;
-use weft_worker_runtime::volumes::{self, Scratch, Volumes};
-use weft_worker_transfer::{Error, Pipe, Progress, archive::Reader, pipe};
+use weft_worker_runtime::volumes::{self, Scratch};
+use weft_worker_transfer::{
+    Error, Pipe, Progress,
+    archive::{Manifest, Reader},
+    pipe,
+};
 
-use super::{discard, on_volumes, status, users};
+use super::{discard, on_volumes, scratch, status, users};
 use crate::api::{Sources, blocking};
+
+const WITHOUT_SPACE: &str = "free some space, or choose another node with --node";
 
 pub(super) async fn run(
     sources: Sources,
@@ -24,8 +32,8 @@ pub(super) async fn run(
     })?;
     check_unused(&sources, &name).await?;
     let checked = name.clone();
-    let prepare = move |all: &Volumes| all.check_replaceable(&checked).and_then(|()| all.scratch());
-    let scratch = Arc::new(on_volumes(&sources, prepare).await?);
+    on_volumes(&sources, move |all| all.check_replaceable(&checked)).await?;
+    let scratch = scratch(&sources, WITHOUT_SPACE).await?;
     let (archive, input, _) = pipe();
     // After an error of the stream, the archive is incomplete.
     let _feeder = AbortOnDropHandle::new(tokio::spawn(async move {
@@ -48,19 +56,22 @@ async fn replace(
 ) -> Result<v1::RestoreVolumeResponse, Status> {
     let directory = scratch.data();
     let unpack = move || -> Result<_, Error> {
-        let reader = Reader::new(archive)?;
-        Ok((reader.manifest().labels.clone(), reader.unpack(&directory, &progress)?))
+        let reader = Reader::new(decompress(archive).map_err(Error::Stream)?)?;
+        Ok((reader.manifest().clone(), reader.unpack(&directory, &progress)?))
     };
-    let hint = "free some space, or choose another node with --node";
-    let (mut labels, counts) = blocking(unpack).await?.map_err(|error| status(&error, hint))?;
+    let (Manifest { name: origin, mut labels, .. }, counts) =
+        blocking(unpack).await?.map_err(|error| status(&error, WITHOUT_SPACE))?;
     // It would let `volume prune` remove the volume.
     labels.remove(volumes::ANONYMOUS);
     let _held = sources.embedded()?.hold_starts(&name).await;
     check_unused(sources, &name).await?;
     let mark = volumes::bound(&sources.assigned.borrow().1).remove(&name);
     let generation = mark.map_or(0, |mark| mark.generation);
-    on_volumes(sources, move |all| all.replace_files(&name, &scratch, &labels, generation)).await?;
-    Ok(v1::RestoreVolumeResponse { files: counts.files, bytes: counts.bytes })
+    let kept = on_volumes(sources, move |all| {
+        all.replace_files(&name, &scratch, &origin, &labels, generation)
+    });
+    let kept = kept.await?.unwrap_or_default();
+    Ok(v1::RestoreVolumeResponse { files: counts.files, bytes: counts.bytes, kept })
 }
 
 async fn check_unused(sources: &Sources, name: &str) -> Result<(), Status> {
@@ -70,7 +81,14 @@ async fn check_unused(sources: &Sources, name: &str) -> Result<(), Status> {
         return Err(hinted(Code::FailedPrecondition, text, Some(&hint)));
     }
     let Some(user) = users::of(sources, name).await?.pop() else { return Ok(()) };
+    let task = user.id.as_str().parse().map(Key::Task);
+    let is_wanted = task.is_ok_and(|key| {
+        matches!(sources.assigned.borrow().1.items.get(&key), Some(Item::Task(it)) if it.is_live())
+    });
     let hint = match user.service {
+        Some(_) if !is_wanted => {
+            "it is stopping; run the command again when it has ended".to_owned()
+        }
         Some(service) => format!("stop it first: weft service scale {service}=0"),
         None => format!("stop it first: weft stop {}", user.name),
     };
