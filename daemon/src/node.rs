@@ -1,6 +1,7 @@
 //! The running node: always a worker, optionally a manager, with or without a cluster.
 
 mod start;
+mod timings;
 
 use std::{
     net::SocketAddr,
@@ -131,6 +132,7 @@ impl Node {
             member.announced().address,
             identity.clone(),
         );
+        config.timings = timings::of_manager();
         config.cipher = self.membership.cipher();
         config.plugins = Some(self.worker.drivers());
         config

@@ -162,6 +162,12 @@ impl Host {
         self.environment.borrow_mut().push(format!("SSL_CERT_FILE={}", file.display()));
     }
 
+    /// From its next start, the daemon takes a silent node for down after 3 seconds instead of 8.
+    /// Release builds, and releases before 0.4.0, ignore this.
+    pub fn shorten_timers(&self) {
+        self.environment.borrow_mut().push("WEFT_SHORT_TIMERS=1".to_owned());
+    }
+
     /// Starts the daemon and waits until it responds.
     #[track_caller]
     pub fn start(&self) {
@@ -374,7 +380,7 @@ impl Host {
     }
 
     /// Returns all processes of this host, including the one that holds its namespaces.
-    pub(super) fn processes(&self) -> Vec<i32> {
+    pub fn processes(&self) -> Vec<i32> {
         self.cgroups.processes()
     }
 

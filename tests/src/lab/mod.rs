@@ -3,6 +3,7 @@
 mod alone;
 pub mod command;
 pub mod container;
+mod disk;
 pub mod docker;
 mod faults;
 mod firewall;
@@ -21,6 +22,7 @@ pub mod snapshot;
 mod switch;
 pub mod teardown;
 mod upstream;
+mod vpn;
 pub mod wait;
 
 use std::{
@@ -245,6 +247,11 @@ impl Lab {
                 eprintln!("{line}");
             }
         }
+        self.keep_logs();
+    }
+
+    /// Copies the logs of the daemons to the directory that `WEFT_LAB_LOGS` names, if it is set.
+    pub fn keep_logs(&self) {
         if let Some(kept) = std::env::var_os("WEFT_LAB_LOGS") {
             let kept = PathBuf::from(kept).join(&self.name);
             let _ = fs::create_dir_all(&kept);

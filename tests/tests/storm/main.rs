@@ -1,5 +1,6 @@
 //! The storm: a shop of nginx, an application, Redis and PostgreSQL on three hosts, under a client
-//! that records every request, while releases fail and nodes come and go.
+//! that records every request, while releases fail and nodes come and go. The
+//! [`operator`] draws from all commands and faults instead, with lighter services.
 #![forbid(unsafe_code)]
 
 mod anywhere;
@@ -7,6 +8,8 @@ mod client;
 mod events;
 mod journal;
 mod moves;
+mod operator;
+mod power;
 mod shop;
 mod storm;
 

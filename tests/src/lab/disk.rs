@@ -1,0 +1,79 @@
+//! A disk of its own for a host's state directory, which can fill up and lose unsynced data.
+
+use std::path::PathBuf;
+
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
+use weft_lab::Cgroups;
+
+use super::host::Host;
+
+impl Host {
+    /// Makes the state directory an ext4 file system on a loop device. Its image is in memory, and
+    /// ends with the host's mount namespace.
+    pub fn add_disk(&self) {
+        self.at_disk(
+            "mkdir -p $state ${image%/*}; mount -t tmpfs none ${image%/*}; truncate -s 512M $image
+             mkfs.ext4 -q -b 4096 -m 0 $image; mount -o loop $image $state",
+        );
+    }
+
+    /// Returns the path at which processes outside of the host see its disk.
+    pub fn disk(&self) -> PathBuf {
+        format!("/proc/{}/root{}", self.holder(), self.state_dir().display()).into()
+    }
+
+    /// Takes all free space of the disk, or gives it back.
+    pub fn fill_disk(&self, is_full: bool) {
+        self.at_disk(match is_full {
+            true => "mountpoint -q $state; fallocate -l 512M $state/filler || true",
+            false => "rm -f $state/filler",
+        });
+    }
+
+    /// Pauses or resumes all processes of the host, as a hypervisor may.
+    pub fn suspend(&self, is_suspended: bool) {
+        let signal = if is_suspended { Signal::SIGSTOP } else { Signal::SIGCONT };
+        for pid in self.processes().into_iter().filter(|it| *it != self.holder().cast_signed()) {
+            // The process may have ended by itself.
+            let _ = kill(Pid::from_raw(pid), signal);
+        }
+    }
+
+    /// Like [`Self::lose_power`] for hosts with disks, which lose all that was not synced. No host
+    /// sees the end of another. Each gets a new boot ID, and keeps only the interface `eth0`.
+    pub fn cut_power(hosts: &[&Self]) {
+        hosts.iter().for_each(|host| host.suspend(true));
+        for host in hosts {
+            let paths = [host.state_dir(), host.disk_image()].map(|it| it.display().to_string());
+            host.run(&["python3", "-Sc", include_str!("disk_off.py"), &paths[0], &paths[1]]).ok();
+        }
+        for host in hosts {
+            host.sh("for link in $(ip -br link | sed 's/[@ ].*//' | grep -vxE 'lo|eth0'); do
+                       ip link del $link || true
+                     done")
+                .ok();
+            let containers = host.container_cgroups().into_iter().map(PathBuf::from).collect();
+            Cgroups::found(containers).remove().expect("the containers end");
+            host.lose_power();
+            // The kernel may release the old file system late, so the new one gets a copy.
+            host.at_disk(
+                "umount -l $state; cp --sparse=always $image $image.new; mv $image.new $image
+                 mount -o loop $image $state
+                 cd /proc/sys/kernel/random; boot=$(mktemp $image.XXXXXX); cat uuid >$boot
+                 chmod 444 $boot; mount --bind $boot boot_id",
+            );
+        }
+    }
+
+    fn disk_image(&self) -> PathBuf {
+        self.state_dir().with_file_name("disk").join("image")
+    }
+
+    fn at_disk(&self, script: &str) {
+        let (state, image) = (self.state_dir(), self.disk_image());
+        self.sh(&format!("state={}; image={}; {script}", state.display(), image.display())).ok();
+    }
+}

@@ -1,0 +1,108 @@
+//! The random operator: types random commands on three hosts with real daemons, while these hosts
+//! fail, and judges the outcome from outside.
+//!
+//! [`draw`] turns a seed into a script, of the lines in [`repertoire`]. [`play`] carries it out in a
+//! [`world`], with [`faults`] and edits of a [`stack`] file. [`records`] and [`settle`] judge, the
+//! latter with the help of [`repair`]. [`shrink`] shortens a script that fails.
+
+mod coverage;
+mod draw;
+mod faults;
+mod play;
+mod records;
+mod repair;
+mod repertoire;
+mod settle;
+mod shrink;
+mod stack;
+mod world;
+
+use std::time::{Duration, Instant};
+
+use weft_tests::setting;
+
+use crate::{SECONDS, SEED};
+
+const SCRIPT: &str = "WEFT_SCRIPT";
+const SHRINK_SECONDS: &str = "WEFT_SHRINK_SECONDS";
+/// Number of rounds that a seed of the long form plays on its cluster.
+const ROUNDS: usize = 8;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Verdict {
+    LostRecords,
+    TwoWriters,
+    BadBackup,
+    NoQuorum,
+    NodeStaysAway,
+    ServiceStaysDown,
+    FalseHealth,
+    /// A daemon, the command line or the lab has panicked.
+    Panic,
+}
+
+#[derive(Debug)]
+struct Failure {
+    verdict: Verdict,
+    evidence: String,
+}
+
+type Judged<T = ()> = Result<T, Failure>;
+
+impl Verdict {
+    fn because(self, evidence: impl Into<String>) -> Failure {
+        Failure { verdict: self, evidence: evidence.into() }
+    }
+}
+
+#[test]
+fn fixed_seeds() {
+    for seed in [1, 2] {
+        assert!(passes(&format!("seed-{seed}"), draw::script(seed, 4), 0), "seed {seed} fails");
+    }
+}
+
+#[test]
+#[ignore = "soak: takes ten minutes"]
+fn fresh_seeds() {
+    let end = Instant::now() + Duration::from_secs(setting(SECONDS).unwrap_or(600));
+    let first = setting(SEED).unwrap_or_else(|| rand::random::<u32>().into());
+    let seeds = (first..).take_while(|seed| *seed == first || Instant::now() < end);
+    let fails = |seed: &u64| !passes(&format!("seed-{seed}"), draw::script(*seed, ROUNDS), 600);
+    let failed = Vec::from_iter(seeds.filter(fails));
+    assert!(failed.is_empty(), "these values of {SEED} fail: {failed:?}");
+}
+
+#[test]
+#[ignore = "manual: plays the script that a failure has printed"]
+fn replay() {
+    let script = std::env::var(SCRIPT).expect(SCRIPT);
+    let lines = script.lines().map(str::trim).filter(|line| !line.is_empty());
+    assert!(passes("replay", lines.map(str::to_owned).collect(), 0), "the script fails");
+}
+
+/// Plays a script. If it fails, shrinks it for some time, and prints it as a shell command.
+fn passes(name: &str, mut script: Vec<String>, shrink_seconds: u64) -> bool {
+    println!("{name} begins");
+    let Err((played, failure)) = play::script(name, &script) else {
+        println!("{name} passes");
+        return true;
+    };
+    println!("{name} fails: {:?}: {}", failure.verdict, failure.evidence);
+    script.truncate(played);
+    let time = Duration::from_secs(setting(SHRINK_SECONDS).unwrap_or(shrink_seconds));
+    let end = Instant::now() + time;
+    let script = shrink::shrink(script, |shorter| {
+        Instant::now() < end
+            && play::script("shrinking", shorter).is_err_and(|it| it.1.verdict == failure.verdict)
+    });
+    let program = std::env::var(world::PROGRAM).map(|it| format!("{}={it} ", world::PROGRAM));
+    println!(
+        "# {name}: {:?}\n{}{SCRIPT}='\n{}\n' \
+         cargo test --workspace --test storm -- operator::replay --ignored --nocapture",
+        failure.verdict,
+        program.unwrap_or_default(),
+        script.join("\n").replace('\'', r"'\''"),
+    );
+    false
+}

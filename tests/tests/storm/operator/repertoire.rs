@@ -1,0 +1,229 @@
+//! All that the operator draws. A new command or fault gets a line here.
+//!
+//! A line has steps, separated by `; `, and is kept or dropped as a whole when a script shrinks.
+//!
+//! | step | |
+//! |---|---|
+//! | `weft ARGS`, `on HOST weft ARGS` | a command, by default on a manager; it may be refused |
+//! | `weft ARGS &` | the same, during the next step |
+//! | `edit ...` | a change of the stack file: see [`super::stack`] |
+//! | `settle` | ends all faults, and waits until the cluster serves |
+//! | any other | see [`super::faults`] |
+//!
+//! The seed chooses one of each `{this|that}`, and the values of `$a`, `$b` and `$c` (the three hosts
+//! in any order), `$h` (one host for the whole script) and [`VARIABLES`]. Words with `@` get their
+//! values when the step is played: see [`super::play`].
+
+/// Lines with their weights.
+pub type Lines = &'static [(u32, &'static str)];
+
+/// Each has one value in a line.
+pub const VARIABLES: &[(&str, &str)] = &[
+    ("$deploy", "weft stack deploy --prune $wait -c stack.yml shop"),
+    ("$wait", "{|--detach}"),
+    ("$volume", "{data|data|files}"),
+    ("$ledger", "{@db|store}"),
+    ("$service", "{@db|store|@web}"),
+    ("$part", "{db|db|web|job|side}"),
+    ("$guest", "{job|side}"),
+    ("$node", "{$a|$a|@leader|@data|@files}"),
+    (
+        "$rule",
+        "{node.hostname==$a|node.hostname!=$a|node.role=={worker|manager}|node.labels.ssd==1}",
+    ),
+    ("$kind", "{secret|config}"),
+    ("$box", "on $h weft {|container}"),
+    ("$image", "on $h weft {|image}"),
+    ("$plugin", "on $h weft plugin"),
+    ("$run", "on $h weft run -d --init --name box @image"),
+];
+
+/// The first line of each script.
+pub const START: &str = "found {1|2|3|3}{|; slow-stops}";
+
+/// The topics of commands, with their weights.
+pub const COMMANDS: &[(u32, Lines)] = &[
+    (4, STACKS),
+    (4, SERVICES),
+    (5, VOLUMES),
+    (4, NODES),
+    (2, CLUSTER),
+    (1, CONTAINERS),
+    (1, IMAGES),
+    (1, NETWORKS),
+];
+
+/// Each lasts until `mend` or `settle`.
+pub const FAULTS: Lines = &[
+    (3, "power-cut $node{|; mend|; until-down}"),
+    (1, "power-cut $a $b {|$c}; mend"),
+    (2, "{kill|stop}-daemon $node{|; mend|; until-down}"),
+    (3, "stall-{daemon|host} $node{|; until-down|; wait 6000; mend}"),
+    (2, "fill-disk $node"),
+    (3, "clock $node {+2h|+2h|-2h|+1m|+3d}; wait 1100"),
+    (2, "remove-interface $node{|; mend|; wait 11000}"),
+    (1, "cut-cable $node{|; until-down}"),
+    (2, "crash $volume"),
+    (2, "restore-cluster"),
+];
+
+const STACKS: Lines = &[
+    (3, "edit rename $part; $deploy"),
+    (1, "edit remove $part; $deploy{|; edit add $part; $deploy}"),
+    (2, "edit add $part; $deploy"),
+    (2, "edit constrain $part {$rule|$rule|}; $deploy"),
+    (
+        3,
+        "edit add $guest; edit share $guest $volume {ro|rw}; edit constrain $guest {$rule|}; $deploy",
+    ),
+    (2, "edit release $part {stop|start}-first; $deploy"),
+    (1, "weft stack rm {--detach|--detach=false|} shop; $deploy"),
+    (1, "weft stack deploy $wait -c stack.yml shop"),
+];
+
+const SERVICES: Lines = &[
+    (2, "weft service rm store; weft service create $wait @store"),
+    (1, "weft service rm $service"),
+    (1, "weft service create $wait @store"),
+    (2, "weft service scale $wait $ledger=0; weft service scale $wait $ledger=1"),
+    (1, "weft service scale $wait {@web={1|2|3}|$ledger={0|1}}"),
+    (3, "weft service update $wait --force --update-order {stop|start}-first $service"),
+    (1, "weft service update $wait --constraint-add $rule $service"),
+    (
+        1,
+        "weft service update $wait --env-add BROKEN=1 --update-failure-action {pause|rollback} $ledger",
+    ),
+    (2, "weft service rollback $wait $service"),
+    (1, "weft service rebalance $wait $service"),
+    (1, "edit add job; $deploy; weft service run $wait @job"),
+    (
+        1,
+        "weft $kind create $kind stack.yml; weft service update $wait --$kind-add $kind $service; \
+         weft $kind update $wait $kind witness/journal",
+    ),
+    (1, "weft $kind create spare stack.yml; weft $kind {rm spare $kind|prune -f}"),
+];
+
+const VOLUMES: Lines = &[
+    (5, "weft volume move $wait $volume $a"),
+    (1, "weft volume move --detach $volume $a; weft volume move --cancel $volume"),
+    (5, "weft volume backup {||--stop|--live} -o $volume.tar $volume"),
+    (2, "{|on $a} weft volume restore $volume {data|files}.tar"),
+    (
+        2,
+        "weft service scale @db=0; weft volume restore data {data|files}.tar; weft service scale $wait @db=1",
+    ),
+    (1, "power-cut @$volume; until-down; weft --node $a volume restore $volume $volume.tar"),
+    (1, "weft volume bind {|--force} $volume $a"),
+    (1, "weft volume forget {|--force} $volume"),
+    (1, "on $a weft volume create {$volume|spare}"),
+    (1, "on $node weft volume rm {|--force} {$volume|spare}"),
+    (3, "on $node weft {volume prune|system prune --volumes} {-f|-af|-af}"),
+    (1, "on $a weft run --rm -v $volume:/d @image {ls /d|touch /d/note}"),
+];
+
+const NODES: Lines = &[
+    (3, "weft node promote $a"),
+    (4, "weft node demote $node"),
+    (3, "weft node drain $node"),
+    (3, "weft node update --availability {active|active|pause|drain} $node"),
+    (
+        2,
+        "weft node update {--label-add ssd=1|--label-rm ssd|--role {worker|manager}|--rotate-key|--down-after 5s} $node",
+    ),
+    (1, "weft node rm {|--force} $node"),
+    (2, "on $a weft cluster leave; on $a weft cluster join @invitation"),
+    // On a manager, these would give up the quorum on purpose.
+    (1, "settle; on @worker weft {cluster leave --force|system reset --force --state-dir @state}"),
+];
+
+const CLUSTER: Lines = &[
+    (3, "weft cluster backup cluster.backup"),
+    (1, "weft cluster restore cluster.backup"),
+    (1, "weft cluster ca --rotate $wait"),
+    (1, "weft cluster client-cert --dir . laptop{|; weft cluster client-cert --revoke laptop}"),
+    (1, "weft cluster join-token {--rotate|--uses 1} {worker|manager}"),
+    (
+        2,
+        "weft cluster update {--task-history-limit {0|1|5}|--cert-expiry 240h|--encrypt-overlays={true|false}|--autolock=false}",
+    ),
+    // A fault could swallow the only copy of the new key.
+    (1, "settle; weft cluster update --autolock{|; weft cluster unlock-key --rotate}; settle"),
+    (1, "kill-daemon $a; mend; on $a weft cluster unlock"),
+    (1, "settle; power-cut $a $b; wait 3000; on $c weft cluster init --force-new-cluster; settle"),
+];
+
+const CONTAINERS: Lines = &[
+    (1, "$box run --detach --init --name box --restart always -v $volume:/d:ro @image"),
+    (1, "$box create --init --name box @image; $box start box"),
+    (3, "$run; $box {stop|kill|restart|rm -fv|update --pids-limit 50} box"),
+    (1, "$run; $box pause box{|; $box unpause box}"),
+    (1, "$run; $box rename box crate; $box rm -f crate"),
+    (2, "$run; $box {cp stack.yml box:/|exec $wait box touch /note|commit box @image-copy}"),
+    (2, "on @data weft {stop|kill|restart|rm -fv} @db.1"),
+    (1, "on $node weft container prune -f"),
+];
+
+const IMAGES: Lines = &[
+    (2, "$image {pull @image|load -i image.tar}"),
+    (1, "$image pull @image; $image tag @image @image-copy; $image push @image-copy"),
+    (2, "on $a weft {rmi|image rm} {|-f} @image"),
+    (1, "on $a weft image prune {-f|-af}"),
+    (1, "weft image send --input image.tar"),
+    (
+        1,
+        "$plugin install --grant-all-permissions --disable --alias empty @plugin; \
+         $plugin {set empty LEVEL=1|upgrade --grant-all-permissions empty}; $plugin enable empty\
+         {|; $plugin disable empty|; $plugin rm --force empty}",
+    ),
+];
+
+const NETWORKS: Lines = &[
+    (
+        1,
+        "weft network create -d overlay {|--opt encrypted} spare; weft service update $wait --network-add spare $service",
+    ),
+    (1, "weft network {rm spare|rm shop_default|prune -f}"),
+    (
+        1,
+        "$run; on $h weft network connect shop_default box{|; on $h weft network disconnect shop_default box}",
+    ),
+    (1, "on $h weft network expose shop_default{|; on $h weft network unexpose shop_default}"),
+    (
+        1,
+        "on $h weft attach --tap tap0 --name guest --network shop_default{|; on $h weft detach guest}",
+    ),
+    (1, "$run; on $h weft run -d --init --name twin @image; on $h weft p2p box twin"),
+    (
+        1,
+        "weft policy create --network shop_default --from service=@web --to service=@db rule{|; weft policy rm rule}",
+    ),
+    (1, "weft route create $wait --no-tls shop.test @web:80{|; weft route rm shop.test}"),
+    (
+        1,
+        "weft device add --network shop_default --allow @web --endpoint 10.99.0.1 phone{|; weft device rm phone}",
+    ),
+    (
+        1,
+        "weft fault add --from node=$a --to node=$b {--partition|--delay 50ms} --for 5s{|; weft fault rm --all}",
+    ),
+    (1, "weft fault run --from @web --to @db --partition --for 5s -- true"),
+];
+
+/// Commands that are never drawn, by reason. A name includes its subcommands, and `* VERB` is that
+/// verb in any place.
+pub const EXCUSED: &[(&str, &str)] = &[
+    (
+        "it changes nothing in a daemon",
+        "* ls, * inspect, * ps, * logs, * stats, * top, * events, * info, * diff, * export, * history, \
+         * port, * save, * wait, completion, container attach, doctor, images, man, node links, \
+         port-forward, stack config, stack services, system df, system dial-stdio, trace, ui, version, \
+         volume moves",
+    ),
+    ("it changes only files of the client", "context, login, logout"),
+    ("the lab runs it at each start of a host", "daemon"),
+    ("it acts on hosts of its own, not on this cluster", "lab"),
+    ("it needs hosts with sshd and a service manager", "cluster up, cluster upgrade"),
+    ("it needs Docker or another container runtime", "import swarm, network plugin"),
+    ("it needs an ACME server that has refused an order", "route retry"),
+];

@@ -1,0 +1,203 @@
+//! The hosts of one script, the operator's notes, and the ways to look at the cluster.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs::{self, File},
+    ops::RangeInclusive,
+    path::PathBuf,
+    process::Command,
+    time::Instant,
+};
+
+use weft_tests::{ARCHITECTURE, Lab, Output, Registry};
+
+use super::{
+    faults::Harm,
+    play::Typed,
+    records::{Records, Witness},
+    stack::{IMAGE, Stack},
+};
+
+/// Environment variable that names another program to test, such as that of an earlier release.
+pub const PROGRAM: &str = "WEFT_PROGRAM";
+pub const HOSTS: RangeInclusive<usize> = 1..=3;
+/// Time after which the operator gives up on a command of its own.
+const ASK_SECONDS: u32 = 40;
+
+pub struct World {
+    registry: Registry,
+    pub lab: Lab,
+    pub stack: Stack,
+    pub witness: Witness,
+    /// The faults that are in force, with their hosts.
+    pub harms: BTreeSet<(usize, Harm)>,
+    /// No fault has happened since the cluster last settled.
+    pub is_calm: bool,
+    /// The commands that are running.
+    pub typed: Vec<Typed>,
+    /// The archives that are yet to be tried, with their volumes and the records that they must have.
+    pub archives: BTreeMap<String, (String, Records)>,
+    /// The host that wrote the backup of the cluster.
+    pub backed_up_on: Option<usize>,
+    pub has_new_root: bool,
+    /// All unlock keys that were printed.
+    pub keys: Vec<String>,
+    start: Instant,
+}
+
+/// A line of `node ls`.
+#[derive(Debug)]
+pub struct Node {
+    pub id: String,
+    pub host: usize,
+    pub status: String,
+    /// Empty for a worker.
+    pub manager_status: String,
+}
+
+impl World {
+    /// Creates the hosts, without starting their daemons.
+    pub fn new(name: &str) -> Self {
+        let lab = Lab::new(name, HOSTS.count());
+        lab.add_vpn();
+        lab.add_program(env!("CARGO_BIN_EXE_weft-lab-ledger"), "ledger");
+        for host in lab.hosts() {
+            host.add_disk();
+            host.shorten_timers();
+            host.clock("+0");
+            if let Some(program) = std::env::var_os(PROGRAM) {
+                host.runs(program.as_ref());
+            }
+        }
+        let witness = lab.dir().join("witness");
+        let world = Self {
+            registry: lab.registry(5000),
+            stack: Stack::new(lab.image(), witness.display().to_string()),
+            witness: Witness::new(&witness),
+            lab,
+            harms: BTreeSet::new(),
+            is_calm: true,
+            typed: Vec::new(),
+            archives: BTreeMap::new(),
+            backed_up_on: None,
+            has_new_root: false,
+            keys: Vec::new(),
+            start: Instant::now(),
+        };
+        let image = world.lab.random_image(IMAGE, ARCHITECTURE, 0);
+        fs::rename(image, world.lab.dir().join("image.tar")).expect("the image was written");
+        world.write("stack.yml", &world.stack.file());
+        world.write("input", "");
+        world
+    }
+
+    /// Puts a managed plugin into the registry, and returns its name.
+    pub fn plugin(&self) -> String {
+        let (root, program) =
+            (self.lab.dir().join("rootfs"), env!("CARGO_BIN_EXE_weft-lab-plugin"));
+        let config = serde_json::json!({
+            "interface": { "types": ["docker.volumedriver/1.0"], "socket": "empty.sock" },
+            "entrypoint": ["/plugin"],
+            "env": [{ "name": "LEVEL", "settable": ["value"], "value": "0" }],
+        });
+        // The ledger needs the same libraries.
+        let files = format!("cp {program} plugin; cp -a {}/lib* .", root.display());
+        self.lab.push_plugin(&self.registry, "plugin:1", &files, &config)
+    }
+
+    /// Prints a line of the time line.
+    pub fn log(&self, text: &str) {
+        let text = text.trim_end().replace('\n', "\n           ");
+        println!("{:7.1}  {text}", self.start.elapsed().as_secs_f32());
+    }
+
+    /// Writes a file in the directory of all commands. They read `input` as their standard input.
+    pub fn write(&self, file: &str, text: &str) {
+        fs::write(self.lab.dir().join(file), text).expect("the lab's directory can be written");
+    }
+
+    /// Returns `weft LINE` on host `n`, which is killed after some seconds.
+    pub fn command(&self, n: usize, line: &str, seconds: u32) -> Command {
+        let (host, dir) = (self.lab.host(n), self.lab.dir());
+        let prefix = format!("env -C {0} HOME={0} timeout -s KILL {seconds}", dir.display());
+        let weft = host.weft_argv(&Vec::from_iter(line.split_whitespace()));
+        let argv = Vec::from_iter(prefix.split(' ').chain(weft.iter().map(String::as_str)));
+        let mut command = host.command(&argv);
+        command.env_remove("DOCKER_CONFIG").env_remove("XDG_CONFIG_HOME");
+        command.stdin(File::open(dir.join("input")).expect("the file was written"));
+        command
+    }
+
+    /// Runs a command that is not part of the script, and that therefore excuses no loss.
+    pub fn ask(&self, n: usize, line: &str) -> Output {
+        Output::of(&mut self.command(n, line, ASK_SECONDS), &[&format!("on n{n} weft {line}")])
+    }
+
+    /// Like [`Self::ask`], for the time line. Returns whether the command succeeded.
+    pub fn order(&self, n: usize, line: &str) -> bool {
+        let output = self.ask(n, line);
+        self.log(&format!("  {output}"));
+        output.code == 0
+    }
+
+    /// Returns whether the daemon of a host can answer.
+    pub fn is_awake(&self, n: usize) -> bool {
+        !self.lab.host(n).has_died() && !self.harms.contains(&(n, Harm::Stalled))
+    }
+
+    pub fn has_store(&self, n: usize) -> bool {
+        self.lab.host(n).disk().join("raft/identity").exists()
+    }
+
+    /// Returns a manager that has a quorum, and its list of nodes.
+    pub fn nodes(&self) -> Result<(usize, Vec<Node>), String> {
+        let list =
+            "node ls --no-trunc --format {{.ID}},{{.Hostname}},{{.Status}},{{.ManagerStatus}}";
+        let node = |line: &str| {
+            let [id, name, status, manager_status] =
+                Vec::from_iter(line.split(',').map(str::to_owned)).try_into().expect("four fields");
+            Node { id, host: number(&name), status, manager_status }
+        };
+        let mut errors = "no manager lists the nodes\n".to_owned();
+        for n in HOSTS.filter(|n| self.is_awake(*n) && self.has_store(*n)) {
+            match self.ask(n, list).text() {
+                Ok(text) => return Ok((n, text.lines().map(node).collect())),
+                Err(error) => errors += &error,
+            }
+        }
+        Err(errors)
+    }
+
+    /// Returns the arguments with which a host joins.
+    pub fn invitation(&self, manager: usize, role: &str) -> Option<String> {
+        let token = self.ask(manager, &format!("cluster join-token -q {role}")).text().ok()?;
+        Some(format!("--advertise-addr vpn0 --token {token} 10.98.0.{manager}:2377"))
+    }
+
+    /// Returns the processes of the ledgers that have a volume, on all hosts.
+    pub fn ledgers(&self, volume: &str) -> Vec<i32> {
+        let wanted = format!("ledger\0{volume}\0");
+        let is_ledger = |pid: &i32| {
+            fs::read_to_string(format!("/proc/{pid}/cmdline")).is_ok_and(|it| it == wanted)
+        };
+        self.lab.hosts().flat_map(|host| host.processes()).filter(is_ledger).collect()
+    }
+
+    pub fn volume_dir(&self, n: usize, volume: &str) -> PathBuf {
+        self.lab.host(n).disk().join("volumes").join(volume).join("_data")
+    }
+
+    /// Returns the hosts whose disks have the volume with all acknowledged records.
+    pub fn keepers(&self, volume: &str) -> Vec<usize> {
+        let is_whole = |dir: PathBuf| {
+            let (account, copy) = (self.witness.accounts.get(volume), dir.join(volume));
+            dir.exists() && account.is_none_or(|it| it.owed.missing_in(&Records::read(&copy)) == 0)
+        };
+        HOSTS.filter(|n| is_whole(self.volume_dir(*n, volume))).collect()
+    }
+}
+
+/// Returns the number of a host such as `n2`.
+pub fn number(name: &str) -> usize {
+    name.trim_start_matches('n').parse().unwrap_or_else(|_| panic!("no such host: {name}"))
+}
