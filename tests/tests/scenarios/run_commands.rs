@@ -211,7 +211,7 @@ fn removal_that_keeps_failing_is_reported_and_ends_with_its_cause() {
     let lab = Lab::alone("rm-fails", 1);
     let host = lab.host(1);
     let id = host.weft(&["run", "-d", "--network", "none", &lab.image(), "sleep", "1000"]).ok();
-    let busy = host.sh(&format!("find {} -type d -name {id}", host.run_dir().display())).ok();
+    let busy = format!("{}/containers/{id}", host.run_dir().display());
     host.sh(&format!("mkdir {busy}/busy; mount -t tmpfs none {busy}/busy")).ok();
     host.weft(&["rm", "-f", &id]).refused(1, &["busy", "keeps trying"]);
     host.sh(&format!("umount {busy}/busy")).ok();
