@@ -34,7 +34,7 @@ fn one_download_serves_the_cluster_and_outlasts_tag_and_registry() {
     let first = publish();
 
     stall(&lab, 3500);
-    assert_eq!(create(manager, "web", &["-d", &name]).stderr, "");
+    assert_eq!(create(manager, "web", &["-d", "--mount=type=tmpfs,dst=/data", &name]).stderr, "");
     eventually("all nodes show their progress", TIMEOUT, || {
         let list = manager.cli("service ps web").text()?;
         let all = list.matches("(pulling ").count() == 3 && !list.contains("pulling 0 %");
