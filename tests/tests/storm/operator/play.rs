@@ -172,7 +172,13 @@ impl World {
             // A refusal changes nothing, but an error during a fault leaves the outcome open.
             if code.is_none_or(|code| code == 0) || !self.is_calm {
                 let skipped = if line.starts_with("--node") { 2 } else { 0 };
-                self.witness.hears(&Vec::from_iter(line.split(' ').skip(skipped)));
+                let aside = self.witness.accounts.iter().filter(|(volume, account)| {
+                    let mut copies =
+                        self.copies(&format!("{volume}.replaced-"), volume).into_iter();
+                    copies.any(|copy| account.owed.missing_in(&copy) == 0)
+                });
+                let aside = Vec::from_iter(aside.map(|(volume, _)| *volume));
+                self.witness.hears(&Vec::from_iter(line.split(' ').skip(skipped)), &aside);
             }
             if code == Some(0) {
                 succeeded.push((host, line));

@@ -94,13 +94,16 @@ impl Witness {
     }
 
     /// Takes note of a command that may have been carried out. Only those listed here say that they
-    /// give up data; `prune` and the restore of another volume's archive do not.
-    pub fn hears(&mut self, command: &[&str]) {
+    /// give up data. `prune` does not, and the restore of another volume's archive must have put the
+    /// former records aside: `aside` names the volumes for which that is so.
+    pub fn hears(&mut self, command: &[&str], aside: &[&str]) {
         for (volume, account) in &mut self.accounts {
             let gives_up = match command {
                 ["volume", "rm" | "forget" | "bind", rest @ ..] => rest.contains(volume),
-                ["volume", "restore", "--force", name, _] => name == volume,
-                ["volume", "restore", name, file] => name == volume && file.starts_with(volume),
+
+                ["volume", "restore", name, file] => {
+                    name == volume && (file.starts_with(volume) || aside.contains(volume))
+                }
                 ["system", "reset", ..] => true,
                 _ => false,
             };
@@ -122,7 +125,7 @@ fn only_a_command_that_says_so_may_lose_records() {
         let dir = tempfile::tempdir().unwrap();
         let mut witness = Witness::new(dir.path());
         witness.report(&["data", "n1", "has", "a=2"]).unwrap();
-        witness.hears(&Vec::from_iter(command.split(' ')));
+        witness.hears(&Vec::from_iter(command.split(' ')), &[]);
         fs::write(dir.path().join("journal"), format!("data n2 {report}\n")).unwrap();
         witness.judge().err().map(|it| it.verdict)
     };

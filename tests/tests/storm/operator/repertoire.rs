@@ -77,7 +77,7 @@ const STACKS: Lines = &[
         "edit add $guest; edit share $guest $volume {ro|rw}; edit constrain $guest {$rule|}; $deploy",
     ),
     (2, "edit release $part {stop|start}-first; $deploy"),
-    (1, "weft stack rm {--detach|--detach=false|} shop; $deploy"),
+    (1, "weft stack rm {--detach||} shop; $deploy"),
     (1, "weft stack deploy $wait -c stack.yml shop"),
 ];
 

@@ -12,7 +12,6 @@ use weft_tests::{inside, setting};
 
 use super::{
     Judged, Verdict,
-    records::Records,
     stack::LEDGERS,
     world::{HOSTS, Node, World},
 };
@@ -121,9 +120,7 @@ impl World {
             let restored = self.ask(manager, &format!("volume restore {trial} {file}")).text();
             restored.map_err(|error| Verdict::BadBackup.because(error))?;
             // A drain may take the new volume to another node at once.
-            let copies = HOSTS.flat_map(|n| self.copies(n, &trial));
-            let missing =
-                copies.map(|dir| owed.missing_in(&Records::read(&dir.join(volume)))).min();
+            let missing = self.copies(&trial, volume).iter().map(|it| owed.missing_in(it)).min();
             self.ask(manager, &format!("volume rm {trial}"));
             if missing != Some(0) {
                 let all = owed.count();
@@ -134,14 +131,6 @@ impl World {
             self.archives.pop_first();
         }
         Ok(())
-    }
-
-    /// Returns the directories of the volumes of a host whose names begin with `name`.
-    fn copies(&self, n: usize, name: &str) -> Vec<std::path::PathBuf> {
-        let all =
-            self.lab.host(n).disk().join("volumes").read_dir().into_iter().flatten().flatten();
-        let named = all.filter(|it| it.file_name().to_string_lossy().starts_with(name));
-        named.map(|it| it.path().join("_data")).collect()
     }
 
     pub fn served(&self, manager: usize) -> Result<Vec<Served>, String> {

@@ -183,8 +183,12 @@ impl World {
         self.lab.hosts().flat_map(|host| host.processes()).filter(is_ledger).collect()
     }
 
-    pub fn volume_dir(&self, n: usize, volume: &str) -> PathBuf {
-        self.lab.host(n).disk().join("volumes").join(volume).join("_data")
+    /// Reads the file of a ledger in all volumes, on all hosts, whose names begin with `prefix`.
+    pub fn copies(&self, prefix: &str, ledger: &str) -> Vec<Records> {
+        let lists = self.lab.hosts().filter_map(|host| host.disk().join("volumes").read_dir().ok());
+        let all = lists.flatten().flatten();
+        let named = all.filter(|it| it.file_name().to_string_lossy().starts_with(prefix));
+        named.map(|it| Records::read(&it.path().join("_data").join(ledger))).collect()
     }
 
     /// Returns the hosts whose disks have the volume with all acknowledged records.
@@ -193,7 +197,8 @@ impl World {
             let (account, copy) = (self.witness.accounts.get(volume), dir.join(volume));
             dir.exists() && account.is_none_or(|it| it.owed.missing_in(&Records::read(&copy)) == 0)
         };
-        HOSTS.filter(|n| is_whole(self.volume_dir(*n, volume))).collect()
+        let dir = format!("volumes/{volume}/_data");
+        HOSTS.filter(|n| is_whole(self.lab.host(*n).disk().join(&dir))).collect()
     }
 }
 
