@@ -193,7 +193,7 @@ mod tests {
             (leaf(host(past), chain), "expired on Fri, 01 Jan 2021"),
             (leaf(host([2040, 2041]), chain), "not valid before"),
             (leaf(host(valid), &stale.pem()), "intermediate certificate that expired"),
-            (leaf(host(valid), ""), "its issuer CN=mid"),
+            (leaf(host(valid), ""), "lacks the certificate of its issuer"),
             (leaf(for_clients, chain), "not for servers"),
         ] {
             assert!(new.worse_than(&good, NOW).is_some_and(|it| it.contains(why)), "{why}");
