@@ -37,6 +37,7 @@ enum Verdict {
     NodeStaysAway,
     ServiceStaysDown,
     FalseHealth,
+    FalseSuccess,
     /// A daemon, the command line or the lab has panicked.
     Panic,
 }

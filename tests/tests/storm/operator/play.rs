@@ -153,6 +153,7 @@ impl World {
 
     /// Waits for the running commands, and judges what the ledgers have reported meanwhile.
     pub fn finish_commands(&mut self) -> Judged {
+        let is_undisturbed = self.is_calm && self.typed.len() == 1;
         let mut succeeded = Vec::new();
         for Typed { host, line, mut child, output } in std::mem::take(&mut self.typed) {
             // The timer of the command may have been stalled with its host.
@@ -186,8 +187,40 @@ impl World {
         }
         for (host, line) in succeeded {
             self.note_success(host, &line);
+            if is_undisturbed && let Some(rest) = self.left_undone(host, &line) {
+                return Err(
+                    Verdict::FalseSuccess.because(format!("`weft {line}` succeeded, but {rest}"))
+                );
+            }
         }
         self.witness.judge()
+    }
+
+    /// Returns what a command that waits for its work has not done.
+    fn left_undone(&self, host: usize, line: &str) -> Option<&'static str> {
+        match Vec::from_iter(line.split(' '))[..] {
+            ["service", "scale", change] => {
+                let service = change.strip_suffix("=0")?;
+                let ledgers = LEDGERS.iter().flat_map(|(volume, _)| self.ledgers(volume));
+                let variables = String::from_iter(
+                    ledgers.flat_map(|pid| fs::read_to_string(format!("/proc/{pid}/environ"))),
+                );
+                let id = self
+                    .ask(host, &format!("service inspect -f {{{{.ID}}}} {service}"))
+                    .text()
+                    .ok()?;
+                // No command waits for a node that is away.
+                let ready = self.nodes().ok()?.1.iter().filter(|it| it.status == "Ready").count();
+                (ready == HOSTS.count() && variables.contains(&id))
+                    .then_some("its ledger still runs")
+            }
+            ["volume", "move", volume @ ("data" | "files"), node] => {
+                let is_owed = self.witness.accounts[volume].owed.count() > 0;
+                (is_owed && !self.keepers(volume).contains(&number(node)))
+                    .then_some("that node lacks the records")
+            }
+            _ => None,
+        }
     }
 
     fn note_success(&mut self, host: usize, line: &str) {
