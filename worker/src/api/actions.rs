@@ -7,7 +7,11 @@ use tokio::{
     task::JoinSet,
 };
 use tonic::{Code, Status, Streaming};
-use weft_model::{command::Force, object::{HealthState, Holder}, spec::STOP_GRACE};
+use weft_model::{
+    command::Force,
+    object::{HealthState, Holder},
+    spec::STOP_GRACE,
+};
 use weft_proto::{
     convert::status::hinted,
     v1::{self, ExecRequest, exec_request::Start},
