@@ -78,6 +78,7 @@ impl State {
         each!(it in moves: it.stopped.iter_mut().chain([&mut it.meta.created, &mut it.meta.updated]));
         each!(it in networks: it.subnets.iter_mut().flat_map(|subnet| subnet.resting.values_mut()));
         each!(it in host_certificates: it.times_mut());
+        each!(it in bindings: [&mut it.meta.updated]);
         each!(it in faults: [&mut it.ends]);
         each!(it in requests: [&mut it.at]);
     }

@@ -88,7 +88,7 @@ impl State {
     pub(crate) fn revoked_clients(&self) -> impl Iterator<Item = &String> {
         let revoked =
             self.clients().filter(|noted| noted.revoked.is_some() && noted.expires > self.now());
-        revoked.map(|noted| &noted.serial)
+        revoked.map(|noted| &noted.serial).filter(|it| *it != ClientCertificate::UNLISTED)
     }
 
     /// Returns the stored client certificates, ordered by serial number.
