@@ -9,8 +9,7 @@ use weft_model::{
 
 use crate::volumes::sharing::is_one_of_several;
 use crate::volumes::{
-    BINDINGS, Use, all_uses, forks, has_started, mounts, needs_binding, used_by_any_on, used_on,
-    uses,
+    BINDINGS, Use, all_uses, forks, has_started, needs_binding, used_by_any_on, used_on, uses,
 };
 use crate::{draft::Draft, slots};
 
@@ -51,12 +50,14 @@ pub(crate) fn run(draft: &mut Draft) {
     }
     if draft.scope.is_none() {
         follow_rejoined_nodes(draft);
-        stop_on_outdated_copies(draft);
     }
     let mut services = draft.services();
     services.retain(|service| !service.spec.container.mounts.is_empty());
     if !services.is_empty() && draft.state().supports(BINDINGS) {
-        services.iter().for_each(|service| adopt(draft, service));
+        for service in &services {
+            adopt(draft, service);
+            stop_on_outdated_copies(draft, service);
+        }
     }
 }
 
@@ -105,19 +106,18 @@ fn follow_rejoined_nodes(draft: &mut Draft) {
 }
 
 /// Stops the tasks whose volume has a newer copy, because each of their writes deepens the fork.
-fn stop_on_outdated_copies(draft: &mut Draft) {
+fn stop_on_outdated_copies(draft: &mut Draft, service: &Service) {
     let state = draft.state().clone();
-    for binding in state.bindings() {
-        let Some(newer) = forks::newer(&state, binding) else { continue };
-        for task in state.tasks_on(binding.node).filter(|task| task.is_live()) {
+    for task in state.tasks_of(service.id).filter(|task| task.is_live()) {
+        let is_outdated = |usage: &Use| {
+            let binding = state.binding(&usage.name).filter(|it| task.node == Some(it.node));
             // A node that has joined later may have its copy from another cluster.
-            if newer.meta.created <= task.meta.created
-                && state
-                    .service(task.service)
-                    .is_some_and(|it| mounts(&state, it, task, &binding.name))
-            {
-                slots::stop(draft, task);
-            }
+            binding
+                .and_then(|it| forks::newer(&state, it))
+                .is_some_and(|node| node.meta.created <= task.meta.created)
+        };
+        if uses(&state, service, &task.container, task.slot).iter().any(is_outdated) {
+            slots::stop(draft, task);
         }
     }
 }

@@ -13,6 +13,7 @@ use weft_model::{
     spec::Availability,
 };
 
+pub use crate::volumes::Obstacle;
 use crate::{draft::Draft, ids::IdSource, slots};
 pub use group::{Group, users};
 pub use target::check;
@@ -21,20 +22,6 @@ pub use target::check;
 const STALL: Duration = Duration::from_secs(300);
 /// Time for which a move that has ended is kept, and the number of such moves.
 const HISTORY: (Duration, usize) = (Duration::from_secs(24 * 3_600), 100);
-
-/// Reason why volumes cannot move.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Obstacle {
-    pub reason: String,
-    /// Empty if the obstacle passes by itself.
-    pub hint: String,
-}
-
-impl Obstacle {
-    fn new(reason: impl Into<String>, hint: impl Into<String>) -> Self {
-        Self { reason: reason.into(), hint: hint.into() }
-    }
-}
 
 pub(crate) fn run(draft: &mut Draft, ids: &mut dyn IdSource) {
     let (undecided, decided): (Vec<_>, Vec<_>) =

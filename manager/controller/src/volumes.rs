@@ -24,6 +24,20 @@ pub(crate) use stay::{Waiver, waiver};
 /// Level that allows bindings.
 pub const BINDINGS: Level = 2;
 
+/// Reason why volumes cannot move, or cannot be used.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Obstacle {
+    pub reason: String,
+    /// Empty if the obstacle passes by itself.
+    pub hint: String,
+}
+
+impl Obstacle {
+    pub(crate) fn new(reason: impl Into<String>, hint: impl Into<String>) -> Self {
+        Self { reason: reason.into(), hint: hint.into() }
+    }
+}
+
 /// A mount of a volume that can be bound.
 #[derive(Clone, Debug)]
 pub struct Use {

@@ -8,8 +8,7 @@ use weft_model::{
     object::{VolumeBinding, VolumeStage},
 };
 
-use super::{node_name, unbound_data};
-use crate::moves::Obstacle;
+use super::{Obstacle, node_name, unbound_data};
 
 /// A copy that tasks have written, and that neither counts nor was given up.
 pub struct Fork {

@@ -4,9 +4,10 @@ use weft_model::{NodeId, Service, State, object::Slot};
 
 use super::sharing::{follows, other_owner, unreachable_writer};
 use super::{
-    BINDINGS, Use, copies, defined, forks, needs_binding, node_name, used_by_any_on, used_on, uses,
+    BINDINGS, Obstacle, Use, copies, defined, forks, needs_binding, node_name, used_by_any_on,
+    used_on, uses,
 };
-use crate::{constraints::allows, moves::Obstacle};
+use crate::constraints::allows;
 
 /// The nodes on which a task finds its data.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,10 +6,11 @@ use std::{cell::OnceCell, collections::BTreeMap, sync::Arc};
 
 use weft_model::{
     Service, State, Task,
+    object::NodeState,
     spec::{Access, ContainerSpec, Mount, VolumeScope},
 };
 
-use crate::{slots::is_away, templates};
+use crate::templates;
 
 /// Returns the names and targets of the volumes that a container writes, other than caches.
 fn written(container: &ContainerSpec) -> impl Iterator<Item = (&String, &String)> {
@@ -33,7 +34,8 @@ fn written_by(state: &State, task: &Task) -> Vec<String> {
 
 /// Returns the volumes that a task may still write, although its service is done with them.
 pub(crate) fn left_by(state: &State, task: &Task) -> Vec<String> {
-    if task.node.is_none() || task.status.state.is_final() || is_away(state, task) {
+    let node = task.node.and_then(|id| state.node(id));
+    if task.status.state.is_final() || node.is_none_or(|it| it.state == NodeState::Down) {
         return Vec::new();
     }
     let service = state.service(task.service).filter(|it| it.spec.mode.replicas() != Some(0));
