@@ -150,6 +150,13 @@ pub struct BackupArgs {
     pub file: PathBuf,
 }
 
+impl BackupArgs {
+    /// Returns whether the backup goes to a device or a pipe, instead of replacing a regular file.
+    pub fn is_stream(&self) -> bool {
+        self.file.as_os_str() == "-" || self.file.metadata().is_ok_and(|found| !found.is_file())
+    }
+}
+
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
     /// File to read, or - for stdin

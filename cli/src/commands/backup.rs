@@ -32,7 +32,7 @@ pub(super) async fn backup(
         file.extend(part.data);
         key = part.key;
     }
-    if !is_stream(&args.file) {
+    if !args.is_stream() {
         store(&args.file, &file, &key, context)?;
     } else {
         if !key.is_empty() {
@@ -99,11 +99,6 @@ pub(super) async fn restore(
          and follow the instructions, or 'weft node promote NODE'.",
         answer.node_id
     ))
-}
-
-/// Returns whether a backup goes to a device or a pipe, instead of replacing a regular file.
-pub(crate) fn is_stream(path: &Path) -> bool {
-    path == Path::new("-") || std::fs::metadata(path).is_ok_and(|found| !found.is_file())
 }
 
 /// Returns the path of the key of a backup that has its own, and the path of that key while the

@@ -5,7 +5,7 @@ pub mod archive_file;
 mod attached;
 pub mod attachments;
 pub mod autolock;
-pub(crate) mod backup;
+mod backup;
 pub mod binding;
 pub mod ca;
 pub mod capabilities;

@@ -6,12 +6,12 @@ use std::{
 };
 
 use futures::{StreamExt as _, stream};
-use weft_client::Client;
+use weft_client::{Client, pages};
 use weft_image::name::ImageName;
 use weft_operations::volumes::unnamed;
 use weft_proto::v1;
 
-use super::{Context, MAX_PARALLEL, image::credentials, notices::warn_of_loss, service};
+use super::{Context, MAX_PARALLEL, image::credentials, notices::warn_of_loss};
 use crate::error::Result;
 
 /// Time for the list of tasks. If the managers do not answer, the command itself reports that.
@@ -61,20 +61,14 @@ pub(super) async fn of_node(client: &Client, node: &str, context: &mut Context<'
     .await
 }
 
-/// Warns of the volumes that the tasks with a bound volume have besides.
-pub(super) async fn of_users(client: &Client, volume: &str, context: &mut Context<'_>) -> Result {
-    let binding = super::binding::locate(client, volume).await.binding;
-    of_services(client, binding.unwrap_or_default().services, context).await
-}
-
 async fn of_tasks(
     client: &Client,
     requests: Vec<v1::ListTasksRequest>,
     context: &mut Context<'_>,
 ) -> Result {
     let lists = stream::iter(requests).map(|request| async move {
-        let listed =
-            tokio::time::timeout(PATIENCE, service::tasks(client, "service ps", request)).await;
+        let list = async { Result::<_>::Ok(pages!(client, "service ps", tasks, request)?) };
+        let listed = tokio::time::timeout(PATIENCE, list).await;
         listed.ok().and_then(Result::ok).unwrap_or_default()
     });
     let tasks = lists.buffered(MAX_PARALLEL).concat().await;

@@ -43,7 +43,13 @@ pub async fn run(client: &Client, command: VolumeCommand, context: &mut Context<
         VolumeCommand::Prune(args) => prune(client, &args, context).await,
         VolumeCommand::Bind(args) => binding::bind(client, &args, context).await,
         VolumeCommand::Forget(args) => binding::forget(client, &args, context).await,
-        VolumeCommand::Move(args) => super::volume_move::run(client, args, context).await,
+        VolumeCommand::Move(args) => {
+            if args.target.is_some() {
+                let bound = binding::locate(client, &args.volume).await.binding.unwrap_or_default();
+                super::unnamed_volumes::of_services(client, bound.services, context).await?;
+            }
+            super::volume_move::run(client, args, context).await
+        }
         VolumeCommand::Moves(args) => super::volume_move::ls(client, &args, context).await,
     }
 }

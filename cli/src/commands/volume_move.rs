@@ -62,7 +62,6 @@ pub(super) async fn run(
         context.line(&one_line(&args.volume))?;
         return print_notices(&notices, context);
     };
-    super::unnamed_volumes::of_users(client, &volume, context).await?;
     let request = v1::StartMoveRequest {
         volume,
         node: node.clone(),

@@ -18,7 +18,6 @@ use crate::{
         system::SystemCommand,
         volume::VolumeCommand,
     },
-    commands::backup,
     error::{CliError, Result},
 };
 
@@ -61,9 +60,7 @@ impl IfClosed {
             | Command::ImageVerb(ImageVerb::Save(_))
             | Command::Image(ImageCommand::Verb(ImageVerb::Save(_))) => Self::Stop,
             Command::Volume(VolumeCommand::Backup(args)) if args.file().is_none() => Self::Fail,
-            Command::Cluster(ClusterCommand::Backup(args)) if backup::is_stream(&args.file) => {
-                Self::Fail
-            }
+            Command::Cluster(ClusterCommand::Backup(args)) if args.is_stream() => Self::Fail,
             Command::Device(DeviceCommand::Add(_)) => Self::Fail,
             _ => Self::Finish,
         }

@@ -333,6 +333,7 @@ async fn global_service_update_waits_for_all_old_tasks() {
         if id == "o2" {
             send(&changes, WatchKind::Created, Some(Object::Task(on("w2", "n2", 2))), 11);
         }
+        old.status.get_or_insert_default().set_state(TaskState::Shutdown);
         send(&changes, WatchKind::Updated, Some(Object::Task(old)), 11);
     }
     let found = daemon.run("service update --image x web").await;

@@ -289,7 +289,7 @@ impl Tracker {
     }
 
     fn stopping(&self) -> impl Iterator<Item = &v1::Task> {
-        let placed = self.tasks.values().filter(|task| !task.node_id.is_empty());
+        let placed = self.tasks.values().filter(|task| !task.node_id.is_empty() && !task.node_down);
         placed.filter(|task| is_stopping(task) && !self.target.only_adds)
     }
 
