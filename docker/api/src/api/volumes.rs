@@ -56,7 +56,7 @@ pub async fn prune(call: &Call) -> Reply {
     volumes.retain(|volume| {
         volume.used_by.is_empty() && !is_kept(volume) && (named || volume.anonymous)
     });
-    volumes.retain(|volume| volume.driver.is_empty());
+    volumes.retain(|volume| volume.driver.is_empty() && volume.options.is_empty());
     let mut rules = filter::prune_rules(|it: &Volume| &it.labels, |it| &it.created_at);
     rules.push(("all", Rule::Applied));
     let (mut removed, mut reclaimed) = (Vec::new(), 0);
