@@ -22,6 +22,7 @@ use weft_model::{
     id::MoveId,
     object::{CopyStatus, MoveStage, VolumeStage},
 };
+use weft_proto::vital;
 use weft_worker_runtime::{failpoint, volumes};
 
 use crate::{
@@ -59,8 +60,8 @@ pub async fn run(
                     let (context, managers) = (Arc::clone(&context), Arc::clone(&managers));
                     let part = Part { context, managers, id, item: Arc::clone(item) };
                     match item.spec.target == own.id {
-                        true => running.spawn(receive(part)),
-                        false => running.spawn(give_away(part)),
+                        true => running.spawn(vital::finite("moves", receive(part))),
+                        false => running.spawn(vital::finite("moves", give_away(part))),
                     }
                 });
             }
