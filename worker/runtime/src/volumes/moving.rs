@@ -25,7 +25,7 @@ use super::{
 
 /// No volume can have this name, and unlike one with a dot it outlasts a restart.
 const INCOMING: &str = "@incoming";
-const OLD_COPY: &str = "old-copy";
+pub(super) const OLD_COPY: &str = "old-copy";
 const MOVED: &str = NodeVolumes::MOVED;
 const OLD_COPY_KEPT: Duration = Duration::from_secs(24 * 3_600);
 /// Length to which a name is cut to make room for a suffix.
@@ -167,7 +167,7 @@ impl Volumes {
         let old: BTreeSet<_> = self.list()?.into_iter().filter_map(|it| since(it.name)).collect();
         let mut stems = BTreeSet::new();
         for (since, name) in old.iter().rev() {
-            let is_latest = stems.insert(name.rsplit_once(MOVED).map(|(stem, _)| stem));
+            let is_latest = stems.insert(name.rsplit_once('-').map(|(stem, _)| stem));
             if is_used(name) {
                 fs::remove_file(mark(name)).map_err(failed("remove", &mark(name)))?;
             } else if !is_latest || (*since + OLD_COPY_KEPT <= now && !is_needed(name)) {

@@ -8,8 +8,10 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::{
-    DATA, Error, RECORD, Record, Removed, Volumes, announce, failed, fill::is_empty,
-    moving::STEM_MAX, random_name, sync,
+    DATA, Error, RECORD, Record, Removed, Volumes, announce, failed,
+    fill::is_empty,
+    moving::{OLD_COPY, STEM_MAX},
+    random_name, sync,
 };
 
 /// File beside the record of a volume, with the name of the volume whose archive was restored there.
@@ -75,9 +77,11 @@ impl Volumes {
         record.save(&new.path().join(RECORD))?;
         let note = new.path().join(ORIGIN);
         fs::write(&note, origin).map_err(failed("write", &note))?;
-        // A copy that is refreshed each night must not leave a volume each time.
-        let is_related =
-            origin == name || fs::read_to_string(path.join(ORIGIN)).is_ok_and(|it| it == origin);
+        // A copy that is refreshed each night must not leave a volume each time. What a service has
+        // written since is kept as an old copy, which expires.
+        let is_repeated =
+            origin != name && fs::read_to_string(path.join(ORIGIN)).is_ok_and(|it| it == origin);
+        let is_related = origin == name || (is_repeated && record.generation == 0);
         let has_files = |data: PathBuf| !is_empty(&data).unwrap_or(false);
         let keeps =
             old.is_some() && has_files(self.data(name)) && !(is_related && has_files(new.data()));
@@ -97,6 +101,9 @@ impl Volumes {
         announce("restore", &volume);
         if let Some(kept) = &kept {
             announce("create", &self.get(kept)?);
+            if is_repeated && has_files(self.data(name)) {
+                fs::write(other.join(OLD_COPY), "").map_err(failed("mark", &other))?;
+            }
         }
         Ok(kept)
     }

@@ -168,3 +168,20 @@ fn only_a_reserved_volume_is_created_and_only_its_generation_is_accepted() {
     fs::remove_dir_all(volumes.data("db")).unwrap();
     assert!(matches!(claim(6, Marked), Err(Error::Lost { .. })));
 }
+
+#[test]
+fn repeated_restore_of_another_volume_keeps_the_data_of_a_service_for_a_day() {
+    let (_dir, volumes) = volumes();
+    let restore = || {
+        let new = volumes.scratch().unwrap();
+        fs::write(new.data().join("table"), "copy").unwrap();
+        volumes.replace_files("staging", &new, "live", &map(&[]), 7).unwrap()
+    };
+    assert_eq!(restore(), None);
+    fs::write(volumes.data("staging").join("table"), "orders").unwrap();
+    let kept = volumes.data(&restore().unwrap()).join("table");
+    assert_eq!(fs::read(&kept).unwrap(), b"orders");
+    let later = SystemTime::now() + std::time::Duration::from_secs(25 * 3_600);
+    volumes.expire(later, |_| false, |_| false).unwrap();
+    assert!(!kept.exists());
+}
