@@ -93,7 +93,7 @@ docker service rm web nowhere job
 prints 'Deleted Networks: *net*' docker network prune -f
 
 docker tag "$IMAGE" 10.99.0.1:1/local
-prints '' service local --no-resolve-image 10.99.0.1:1/local sleep 1000
+prints '' service local --mount type=tmpfs,dst=/data --no-resolve-image 10.99.0.1:1/local sleep 1000
 docker service rm local
 
 # A node that has left comes back with another port, and a manager recovers right after its loss.
