@@ -190,8 +190,10 @@ fn whoever_names_a_volume_on_the_wrong_node_is_told_where_it_is() {
     on_worker("weft volume backup data -o new.tar").refused(1, &["it is on n1", "--node self"]);
     on_worker("weft volume backup data -o new.tar --node self 2>&1").prints(&["bound to n1"]);
 
-    on_worker("weft cluster leave").ok();
-    lab.join(2, "worker");
+    // With the same address, the node would replace its former entry.
+    on_worker("weft cluster leave; ip addr add 10.99.0.22/24 dev eth0").ok();
+    let flags = format!("--advertise-addr 10.99.0.22 --token {}", lab.token("worker"));
+    on_worker(&format!("weft cluster join {flags} 10.99.0.1:2377")).ok();
     shows(&lab, "weft node ls -f name=n2 --format '{{.Status}}' | sort | xargs", "Down Ready");
     sh("weft volume restore data good.tar --node n2").prints(&["Restored data on n2"]);
 }

@@ -37,11 +37,11 @@ fn each_command_that_starts_or_ends_a_task_warns_first_and_once() {
         "service scale s_db=0",
         "service rollback s_db",
         "stack rm s",
-        &format!("service create --init --name s_db --mount src=v,dst=/v {image}"),
+        &format!("service create --init --name s_db --mount src=kept,dst=/v {image}"),
     ] {
         warns(command);
     }
     sh("weft service update --mount-add dst=/v/inner s_db; weft exec s_db sh -c 'echo >/v/inner/table'").ok();
-    sh("weft volume backup --stop v -o other").refused(1, &["/v/inner", "--stop deletes"]);
+    sh("weft volume backup --stop kept -o other").refused(1, &["/v/inner", "--stop deletes"]);
     sh("weft service rm s_db 2>&1").prints(&["at /data has no name"]);
 }

@@ -41,7 +41,7 @@ fn no_container_starts_beside_a_writer_that_is_ending() {
     sh(&format!("weft service create -d --name cache {mount} $IMAGE sh /data/slow")).ok();
     shows(
         &lab,
-        "weft inspect $(weft service ps -q cache)",
+        "weft inspect --type task $(weft service ps -q cache)",
         "waits for s_db.1 to release volume data",
     );
     assert_eq!(sh("weft run --rm -v data:/data:ro $IMAGE cat /data/log").ok(), "start");
@@ -78,6 +78,8 @@ fn restored_cluster_neither_serves_nor_deletes_a_copy_on_a_guess() {
 
     sh("weft volume bind data n3").ok();
     shows(&lab, "weft exec db.1 cat /data/table", "new");
+    // Its first task still has a container there.
+    super::remove_service(&lab, "db").ok();
     shows(&lab, "weft --node n2 volume prune -af", "Deleted Volumes:\ndata");
 }
 
