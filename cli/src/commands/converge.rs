@@ -13,7 +13,7 @@ use std::{collections::BTreeMap, time::Duration};
 use futures::StreamExt as _;
 use tokio::time::{Instant, timeout_at};
 use tonic::{Code, Status, Streaming};
-use weft_client::Client;
+use weft_client::{Client, pages};
 use weft_docker_types::text::escape::{one_line, what};
 use weft_model::{spec::ROOTFS, stack};
 use weft_proto::v1::{self, watch_response::Object};
@@ -68,9 +68,16 @@ pub async fn wait(
         services: targets.into_iter().map(Followed::new).collect(),
         printer,
         changed: Instant::now(),
+        handover: Duration::ZERO,
     };
-    if waiter.run(context).await? == End::Stalled {
-        waiter.give_up();
+    while waiter.run(context).await? == End::Stalled {
+        // Without an answer, the reason of the stall is the better error.
+        let handover = waiter.ask_for_handover().await.unwrap_or_default();
+        if handover <= waiter.handover {
+            waiter.give_up();
+            break;
+        }
+        waiter.handover = handover;
     }
     // An image without a pin may have been unknown until a node pulled it.
     let services = waiter.services.iter().map(|it| it.tracker.service());
@@ -139,6 +146,8 @@ struct Waiter<'a> {
     printer: Printer,
     /// Time of the last visible change of any service: they compete for the same nodes.
     changed: Instant,
+    /// See [`time_limit::handover`].
+    handover: Duration,
 }
 
 impl Waiter<'_> {
@@ -149,7 +158,22 @@ impl Waiter<'_> {
             true => time_limit::BLOCKED,
             false => it.limit,
         };
-        waiting.map(limit).max().unwrap_or(time_limit::NO_PROGRESS)
+        waiting.map(limit).max().unwrap_or(time_limit::NO_PROGRESS) + self.handover
+    }
+
+    /// The stream has only the tasks of the followed services.
+    async fn ask_for_handover(&self) -> Result<Duration> {
+        let waiting =
+            self.services.iter().filter(|it| it.is_waiting() && it.limit > time_limit::BLOCKED);
+        let specs = waiting.filter_map(|it| it.tracker.service().spec.as_ref()?.container.as_ref());
+        let mounts: Vec<_> = specs.flat_map(|spec| &spec.mounts).collect();
+        if mounts.is_empty() {
+            return Ok(Duration::ZERO);
+        }
+        let mut tasks: Vec<v1::Task> =
+            pages!(self.client, "service ps", tasks, v1::ListTasksRequest::default())?;
+        tasks.retain(|task| !self.by_id.contains_key(&task.service_id));
+        Ok(time_limit::handover(&mounts, &tasks))
     }
 
     /// Returns whether a service cannot start before another one, whose own limit then applies.

@@ -46,6 +46,16 @@ pub(super) fn of<'a>(
     NO_PROGRESS + ending + checking.unwrap_or_default() + longest_pause(service)
 }
 
+/// Returns for how long the stopping tasks of other services may keep the sources of these mounts.
+pub(super) fn handover(mounts: &[&v1::Mount], others: &[v1::Task]) -> Duration {
+    let is_shared = |mount: &v1::Mount| {
+        !mount.source.is_empty() && mounts.iter().any(|it| it.source == mount.source)
+    };
+    let stopping = others.iter().filter(|task| is_stopping(task)).flat_map(|task| &task.container);
+    let holding = stopping.filter(|spec| spec.mounts.iter().any(is_shared));
+    holding.map(|spec| given(&spec.stop_grace_period)).max().unwrap_or_default()
+}
+
 /// Returns whether tasks are pending, all for reasons that need the user's help.
 fn is_blocked(current: &[&v1::Task]) -> bool {
     let mut waiting = current.iter().filter(|task| state_of(task) != TaskState::Running).peekable();
@@ -78,4 +88,26 @@ fn max_health_check_time(health: &v1::Health) -> Duration {
     let checks = (or(given(&health.interval)) + or(given(&health.timeout))).saturating_mul(retries);
     let starting = given(&health.start_period).saturating_add(given(&health.start_interval));
     starting.saturating_add(checks).min(CHECKING_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_stopping_task_with_the_same_volume_extends_the_limit() {
+        use v1::DesiredState::{Remove, Running};
+        let mount = |source: &str| v1::Mount { source: source.into(), ..Default::default() };
+        let task = |(source, desired, seconds): (_, v1::DesiredState, _)| v1::Task {
+            desired_state: desired.into(),
+            container: Some(v1::ContainerSpec {
+                mounts: vec![mount(source)],
+                stop_grace_period: Duration::from_secs(seconds).try_into().ok(),
+                ..Default::default()
+            }),
+            ..Default::default()
+        };
+        let tasks = [("data", Remove, 60), ("data", Running, 70), ("logs", Remove, 80)].map(task);
+        assert_eq!(handover(&[&mount("data")], &tasks), Duration::from_secs(60));
+    }
 }
