@@ -84,9 +84,15 @@ impl Sampler {
     pub async fn sample(&mut self, client: &Client) -> Result<Overview, Status> {
         let all = Objects::read(client).await?;
         let ready = all.nodes.iter().filter(|node| node.state() == v1::NodeState::Ready);
-        self.0.read(client, ready.map(|node| node.id.clone()).collect()).await;
+        let silent = self.0.read(client, ready.map(|node| node.id.clone()).collect()).await;
         let routes = or_none(client.routes().list(v1::ListRoutesRequest {}).await)?.routes;
-        Ok(self.sum_up(&all, &routes))
+        let mut overview = self.sum_up(&all, &routes);
+        // Managers that cannot write still answer, with the last state that they have recorded.
+        for node in overview.nodes.iter_mut().filter(|node| silent.contains(&node.id)) {
+            let text = format!("node {} is recorded as ready, but does not answer", node.name);
+            node.problem.get_or_insert(Problem { text, hint: "weft doctor".to_owned() });
+        }
+        Ok(overview)
     }
 
     /// Returns the summaries in the order of the objects.

@@ -64,6 +64,12 @@ fn fixed_seeds() {
 }
 
 #[test]
+fn top_sees_a_lost_node_that_the_managers_cannot_record() {
+    let script = ["found 3", "fill-disk n1", "fill-disk n3", "power-cut n2; wait 3000", "settle"];
+    assert!(passes("unrecorded", script.map(str::to_owned).into(), 0), "the script fails");
+}
+
+#[test]
 #[ignore = "soak: takes ten minutes"]
 fn fresh_seeds() {
     let end = Instant::now() + Duration::from_secs(setting(SECONDS).unwrap_or(600));
