@@ -127,7 +127,7 @@ async fn announce(node: &Arc<Node>, joined: &Arc<Joined>, (control, data_path): 
 }
 
 /// Returns whether a majority of the managers reaches this node at `address`, if it is one of them.
-/// They could not take a wrong address back without its vote.
+/// The others could not take a wrong address back without its vote.
 async fn keeps_majority(
     node: &Node,
     joined: &Joined,

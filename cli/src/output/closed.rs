@@ -1,4 +1,4 @@
-//! What a command does when the reader of its output has gone, as behind `head` or `grep -q`.
+//! The behaviour of a command when the reader of its output has gone, as behind `head`.
 
 use std::{
     io::{self, Write},

@@ -1,7 +1,7 @@
 //! Test program that stands for a database: `ledger VOLUME` appends records to `/d/VOLUME`, by itself
 //! and for each request to port 80. A record is a line with the ID of the process that wrote it.
 //!
-//! It reports to `/witness/journal`, which is on no host's disk. After each sync it adds the line
+//! A ledger reports to `/witness/journal`, which is on no host's disk. After each sync it adds
 //! `VOLUME NODE has WRITER=COUNT...`, and `VOLUME NODE clash` if another ledger has the file open.
 #![forbid(unsafe_code)]
 

@@ -9,7 +9,7 @@ use crate::{
     error::{CliError, Result},
 };
 
-/// What the connected daemon knows about the copies of a volume.
+/// The copies of a volume, as the connected daemon knows them.
 pub(super) struct Copies<'a> {
     client: &'a Client,
     what: &'a str,

@@ -1,4 +1,4 @@
-//! What the operator does for a cluster that does not recover by itself: it types the harmless
+//! Repairs of a cluster that does not recover by itself: the operator types the harmless
 //! commands that `doctor` prints, and takes back its own orders.
 
 use std::sync::LazyLock;
