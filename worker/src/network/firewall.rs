@@ -5,7 +5,6 @@
 //! firewall by hand, and [`published`] finds the ports that pass one.
 
 pub mod commands;
-mod dbus;
 mod firewalld;
 mod keeper;
 pub mod published;
@@ -176,7 +175,7 @@ pub(crate) async fn remove(devices: Vec<String>, forever: bool) -> Vec<String> {
                 firewalld.unregister().await?;
             }
         }
-        Ok::<_, dbus::Error>(())
+        Ok::<_, firewalld::Error>(())
     };
     let firewalld = from_firewalld.await.err().map(|error| format!("firewalld: {error}"));
     let legacy = legacy::keep_exception(false).err().map(|error| error.to_string());

@@ -6,25 +6,33 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs,
+    fs, io,
     net::IpAddr,
+    time::Duration,
 };
 
+use futures::StreamExt as _;
 use ipnet::IpNet;
-
-use super::{
-    Ports,
-    dbus::{BUS, Bus, Error, Object, Value},
+use serde::{Serialize, de::DeserializeOwned};
+use tokio::{sync::watch, time::timeout};
+use tokio_util::task::AbortOnDropHandle;
+use zbus::{
+    Connection, DynamicType, Message, MessageStream, OwnedObjectPath, OwnedVariant, Type, Variant,
+    message,
 };
+
+use super::Ports;
 
 const SERVICE: &str = "org.fedoraproject.FirewallD1";
-const MAIN: Object<'static> =
-    Object { service: SERVICE, path: "/org/fedoraproject/FirewallD1", interface: SERVICE };
+/// Timeout of a call, that of the reference implementation.
+const TIMEOUT: Duration = Duration::from_secs(25);
+const BUS: Object<'static> =
+    Object { path: "/org/freedesktop/DBus", interface: "org.freedesktop.DBus" };
+const MAIN: Object<'static> = Object { path: "/org/fedoraproject/FirewallD1", interface: SERVICE };
 const ZONES: Object<'static> = Object { interface: "org.fedoraproject.FirewallD1.zone", ..MAIN };
 const CONFIG: Object<'static> = Object {
     path: "/org/fedoraproject/FirewallD1/config",
     interface: "org.fedoraproject.FirewallD1.config",
-    ..MAIN
 };
 const ZONE: &str = "weft";
 const POLICY: &str = "weft-forwarding";
@@ -33,9 +41,29 @@ const TRUSTED: &str = "trusted";
 /// administrator's.
 const OUR_RULE: &str = "rule priority=\"9338\" ";
 
+/// The receiver of a call.
+#[derive(Clone, Copy, PartialEq)]
+struct Object<'a> {
+    path: &'a str,
+    interface: &'a str,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Error {
+    /// The connection is of no further use.
+    #[error("D-Bus: {0}")]
+    Connection(#[from] zbus::Error),
+    #[error("{method}: {why}")]
+    Refused { method: String, why: String },
+}
+
 /// A connection to the bus, on which firewalld may come and go.
 pub(super) struct Firewalld {
-    bus: Bus,
+    bus: Connection,
+    /// The unique name of firewalld. A call to [`SERVICE`] would start one that was stopped.
+    owner: String,
+    signals: watch::Receiver<()>,
+    _reader: AbortOnDropHandle<()>,
 }
 
 /// Interfaces and sources of the zones that have any.
@@ -49,48 +77,89 @@ struct Bindings {
 impl Firewalld {
     /// Connects to the bus, and subscribes to the starts and changes of firewalld.
     pub(super) async fn connect() -> Result<Self, Error> {
-        let mut bus = Bus::connect().await?;
-        let starts = format!("sender='{}',member='NameOwnerChanged',arg0='{SERVICE}'", BUS.service);
+        let bus = zbus::connection::Builder::system().method_timeout(TIMEOUT).build();
+        let bus =
+            timeout(TIMEOUT, bus).await.unwrap_or_else(|it| Err(io::Error::from(it).into()))?;
+        let (mut messages, (signal, signals)) = (MessageStream::from(&bus), watch::channel(()));
+        // Signals that nobody reads would hold up the answers to calls.
+        let _reader = AbortOnDropHandle::new(tokio::spawn(async move {
+            while let Some(Ok(message)) = messages.next().await {
+                signal.send_if_modified(|()| message.message_type() == message::Type::Signal);
+            }
+        }));
+        let firewalld = Self { bus, owner: String::new(), signals, _reader };
+        let starts =
+            format!("sender='{}',member='NameOwnerChanged',arg0='{SERVICE}'", BUS.interface);
         for rule in [starts, format!("sender='{SERVICE}'")] {
-            bus.call(BUS, "AddMatch", &[Value::Text(format!("type='signal',{rule}"))]).await?;
+            firewalld.call(BUS, "AddMatch", &format!("type='signal',{rule}")).await?;
         }
-        Ok(Self { bus })
+        Ok(firewalld)
     }
 
     /// Waits for a change; fails if the connection is lost. Cancel-safe.
-    pub(super) async fn changed(&mut self) -> std::io::Result<()> {
-        self.bus.signal().await
+    pub(super) async fn changed(&mut self) -> Result<(), watch::error::RecvError> {
+        self.signals.changed().await
     }
 
     /// Returns whether firewalld runs in our network namespace. One in another namespace shares the
     /// bus, but guards another host.
     pub(super) async fn is_running(&mut self) -> Result<bool, Error> {
-        let pid = match self.bus.call(BUS, "GetConnectionUnixProcessID", &[SERVICE.into()]).await {
+        self.owner = match self.get(BUS, "GetNameOwner", &SERVICE).await {
             Err(Error::Refused { .. }) => return Ok(false),
-            answer => answer?.number().unwrap_or(0),
+            owner => owner?,
         };
+        let pid: u32 = self.get(BUS, "GetConnectionUnixProcessID", &self.owner).await?;
         let namespace = |process: &str| fs::read_link(format!("/proc/{process}/ns/net")).ok();
         Ok(namespace(&pid.to_string()).is_some_and(|its| Some(its) == namespace("self")))
     }
 
-    async fn names(
-        &mut self,
+    async fn call(
+        &self,
         object: Object<'_>,
         method: &str,
-        arguments: &[Value],
-    ) -> Result<BTreeSet<String>, Error> {
-        let names = self.bus.call(object, method, arguments).await?;
-        Ok(names.items().iter().map(|name| name.text().to_owned()).collect())
+        arguments: &(impl Serialize + DynamicType),
+    ) -> Result<Message, Error> {
+        let to = if object == BUS { BUS.interface } else { &self.owner };
+        match self
+            .bus
+            .call_method(Some(to), object.path, Some(object.interface), method, arguments)
+            .await
+        {
+            Err(zbus::Error::MethodError(name, why, _)) => Err(Error::Refused {
+                method: method.to_owned(),
+                why: why.unwrap_or_else(|| name.to_string()),
+            }),
+            answer => Ok(answer?),
+        }
     }
 
-    async fn bindings(&mut self) -> Result<Bindings, Error> {
+    async fn get<T: DeserializeOwned + Type>(
+        &self,
+        object: Object<'_>,
+        method: &str,
+        arguments: &(impl Serialize + DynamicType),
+    ) -> Result<T, Error> {
+        Ok(self.call(object, method, arguments).await?.body().deserialize()?)
+    }
+
+    async fn names(
+        &self,
+        object: Object<'_>,
+        method: &str,
+        arguments: &(impl Serialize + DynamicType),
+    ) -> Result<BTreeSet<String>, Error> {
+        self.get::<Vec<String>>(object, method, arguments).await.map(BTreeSet::from_iter)
+    }
+
+    async fn bindings(&self) -> Result<Bindings, Error> {
         let mut found = Bindings::default();
-        for (zone, bound) in self.bus.call(ZONES, "getActiveZones", &[]).await?.entries() {
-            let zone = zone.text().to_owned();
-            for (kind, names) in bound.entries() {
-                for name in names.items().iter().map(Value::text) {
-                    if kind.text() == "interfaces" {
-                        found.interfaces.insert(name.to_owned(), zone.clone());
+        let active: BTreeMap<String, BTreeMap<String, Vec<String>>> =
+            self.get(ZONES, "getActiveZones", &()).await?;
+        for (zone, bound) in active {
+            for (kind, names) in bound {
+                for name in names {
+                    if kind == "interfaces" {
+                        found.interfaces.insert(name, zone.clone());
                     } else if let Ok(source) = name.parse() {
                         found.sources.push((source, zone.clone()));
                     }
@@ -103,26 +172,24 @@ impl Firewalld {
 
     /// Adds our zone and policy to the permanent configuration.
     pub(super) async fn register(&mut self) -> Result<(), Error> {
-        let list = |name: &str| Value::Array("s".to_owned(), vec![name.into()]);
-        let settings = |description: &str, more: Vec<(&str, Value)>| {
-            let all = [("description", Value::from(description)), ("target", "ACCEPT".into())];
-            let entry =
-                |(key, it): (&str, Value)| Value::Fields(vec![key.into(), Value::variant(it)]);
-            Value::Array("{sv}".to_owned(), all.into_iter().chain(more).map(entry).collect())
+        let list = |name: &'static str| Variant::from(vec![name]);
+        let settings = |description: &'static str, more: Vec<(&'static str, Variant<'static>)>| {
+            let all = [("description", Variant::from(description)), ("target", "ACCEPT".into())];
+            all.into_iter().chain(more).collect::<BTreeMap<_, _>>()
         };
         // Policies came with firewalld 0.9. Earlier versions go on with the stock zone.
-        let policies = match self.names(CONFIG, "getPolicyNames", &[]).await {
+        let policies = match self.names(CONFIG, "getPolicyNames", &()).await {
             Err(Error::Refused { .. }) => return Ok(()),
             names => names?,
         };
-        if !self.names(CONFIG, "getZoneNames", &[]).await?.contains(ZONE) {
+        if !self.names(CONFIG, "getZoneNames", &()).await?.contains(ZONE) {
             let zone = settings("Bridges of Weft, which filters their packets itself.", Vec::new());
-            self.bus.call(CONFIG, "addZone2", &[ZONE.into(), zone]).await?;
+            self.call(CONFIG, "addZone2", &(ZONE, zone)).await?;
         }
         if !policies.contains(POLICY) {
             let zones = vec![("ingress_zones", list("ANY")), ("egress_zones", list(ZONE))];
             let policy = settings("Leaves packets for containers to the rules of Weft.", zones);
-            self.bus.call(CONFIG, "addPolicy", &[POLICY.into(), policy]).await?;
+            self.call(CONFIG, "addPolicy", &(POLICY, policy)).await?;
         }
         Ok(())
     }
@@ -132,18 +199,19 @@ impl Firewalld {
         for (find, kind, name) in
             [("getPolicyByName", "policy", POLICY), ("getZoneByName", "zone", ZONE)]
         {
-            let path = match self.bus.call(CONFIG, find, &[name.into()]).await {
+            let path: OwnedObjectPath = match self.get(CONFIG, find, &name).await {
                 Err(Error::Refused { .. }) => continue,
                 path => path?,
             };
             let interface = format!("{}.{kind}", CONFIG.interface);
-            let object = Object { service: SERVICE, path: path.text(), interface: &interface };
+            let object = Object { path: path.as_str(), interface: &interface };
             let properties = Object { interface: "org.freedesktop.DBus.Properties", ..object };
-            let arguments = [interface.as_str().into(), "path".into()];
-            let directory = self.bus.call(properties, "Get", &arguments).await?;
-            self.bus.call(object, "remove", &[]).await?;
+            let directory: OwnedVariant =
+                self.get(properties, "Get", &(&interface, "path")).await?;
+            let directory = String::try_from(directory)?;
+            self.call(object, "remove", &()).await?;
             // firewalld keeps a copy of each file that it removes; one that stays has no effect.
-            let _ = fs::remove_file(format!("{}/{name}.xml.old", directory.text()));
+            let _ = fs::remove_file(format!("{directory}/{name}.xml.old"));
         }
         Ok(())
     }
@@ -158,15 +226,14 @@ impl Firewalld {
         let bound = self.bindings().await?.interfaces;
         for (bridge, zone) in &bound {
             if former.contains(bridge) && [ZONE, TRUSTED].contains(&zone.as_str()) {
-                let arguments = [zone.as_str().into(), bridge.as_str().into()];
-                self.bus.call(ZONES, "removeInterface", &arguments).await?;
+                self.call(ZONES, "removeInterface", &(zone, bridge)).await?;
             }
         }
-        let has_zone = self.names(ZONES, "getZones", &[]).await?.contains(ZONE);
+        let has_zone = self.names(ZONES, "getZones", &()).await?.contains(ZONE);
         let zone = if has_zone { ZONE } else { TRUSTED };
         let bound: BTreeSet<String> = bound.into_keys().collect();
         for bridge in wanted.difference(&bound) {
-            self.bus.call(ZONES, "addInterface", &[zone.into(), bridge.as_str().into()]).await?;
+            self.call(ZONES, "addInterface", &(zone, bridge)).await?;
         }
         Ok(())
     }
@@ -177,7 +244,7 @@ impl Firewalld {
         devices: &[(String, IpAddr)],
     ) -> Result<BTreeSet<String>, Error> {
         let bound = self.bindings().await?;
-        let default = self.bus.call(MAIN, "getDefaultZone", &[]).await?.text().to_owned();
+        let default = self.get::<String>(MAIN, "getDefaultZone", &()).await?;
         let by_device =
             devices.iter().map(|(name, _)| bound.interfaces.get(name).unwrap_or(&default));
         let near = bound.sources.iter().filter(|(source, zone)| {
@@ -200,21 +267,19 @@ impl Firewalld {
             format!("{OUR_RULE}port port=\"{numbers}\" protocol=\"{protocol}\" accept")
         };
         let mut all = self.bindings().await?.zones;
-        all.insert(self.bus.call(MAIN, "getDefaultZone", &[]).await?.text().to_owned());
+        all.insert(self.get::<String>(MAIN, "getDefaultZone", &()).await?);
         for zone in all.union(zones) {
             let wanted: BTreeSet<_> =
                 ports.iter().filter(|_| zones.contains(zone)).map(rule).collect();
-            let present = self.names(ZONES, "getRichRules", &[zone.as_str().into()]).await?;
+            let present = self.names(ZONES, "getRichRules", zone).await?;
             for rule in wanted.difference(&present) {
-                let forever = Value::Signed(0);
-                let arguments = [zone.as_str().into(), rule.as_str().into(), forever];
-                self.bus.call(ZONES, "addRichRule", &arguments).await?;
+                let forever = 0_i32;
+                self.call(ZONES, "addRichRule", &(zone, rule, forever)).await?;
             }
             let is_ours = |rule: &String| is_whole && rule.starts_with(OUR_RULE);
             let ours: BTreeSet<String> = present.into_iter().filter(is_ours).collect();
             for rule in ours.difference(&wanted) {
-                let arguments = [zone.as_str().into(), rule.as_str().into()];
-                self.bus.call(ZONES, "removeRichRule", &arguments).await?;
+                self.call(ZONES, "removeRichRule", &(zone, rule)).await?;
             }
         }
         Ok(())

@@ -5,7 +5,10 @@ use std::{collections::BTreeSet, net::IpAddr, time::Duration};
 use tokio::sync::watch;
 use weft_overlay::kernel::firewall::legacy;
 
-use super::{FirewallStatus, Wanted, dbus::Error, firewalld::Firewalld};
+use super::{
+    FirewallStatus, Wanted,
+    firewalld::{Error, Firewalld},
+};
 use crate::host::facts;
 
 /// Interval of retries, and of looks at legacy iptables, which reports no changes.
