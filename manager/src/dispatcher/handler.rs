@@ -9,7 +9,7 @@ use std::{
 
 use tokio::{
     sync::mpsc::{self, error::TryRecvError},
-    time::{Instant, sleep_until, timeout},
+    time::{Instant, sleep, sleep_until, timeout},
 };
 use weft_model::{
     Assignments, Change, Command, Node, NodeId, Proposal, State, TunnelReport,
@@ -24,9 +24,11 @@ use super::{
     FromWorker, Hello, SessionEnd, Sessions, Start, ToWorker, Welcome, changes::Groups, pace::Pace,
     sessions::Registered, specs::Specs,
 };
-use crate::{clock::Clock, config::ManagerTimings, dispatcher::StateStore};
+use crate::{clock::Clock, config::ManagerTimings, dispatcher::StateStore, store::ProposeError};
 
 const HELLO_WAIT: Duration = Duration::from_secs(10);
+/// Pause before a write is repeated, while the majority is late.
+const RETRY: Duration = Duration::from_millis(100);
 /// Maximum time for which a worker may leave its messages unread.
 const LAG_MAX: Duration = Duration::from_secs(10);
 /// Time since a node's last change after which the Raft store that it reports is taken as its
@@ -196,7 +198,15 @@ impl<L: StateStore> Session<'_, L> {
     async fn write(&self, commands: Vec<Command>) -> Result<(), SessionEnd> {
         let SessionHandler { state_store, clock, timings, .. } = self.handler;
         let proposal = Proposal { request: None, now: clock.now(), commands };
-        let mut written = pin!(state_store.propose(proposal));
+        let mut written = pin!(async {
+            let until = Instant::now() + timings.heartbeat;
+            loop {
+                match state_store.propose(proposal.clone()).await {
+                    Err(ProposeError::NoQuorum) if Instant::now() < until => sleep(RETRY).await,
+                    result => return result,
+                }
+            }
+        });
         loop {
             let since = Instant::now();
             match timeout(timings.heartbeat, &mut written).await {

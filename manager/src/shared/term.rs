@@ -29,9 +29,19 @@ impl Core {
         let mut leadership = self.store.leadership();
         let term = leadership.borrow().term;
         let over = |now: &Leadership| !now.is_leader() || now.term != term;
+        // A busy leader's majority can be late for a moment. If that ended all sessions, their return
+        // would keep it late.
+        let lost = async {
+            while leadership.wait_for(over).await.is_ok_and(|now| now.term == term) {
+                let decided = leadership.wait_for(|now| now.is_leader() || now.term != term);
+                if tokio::time::timeout(self.timings.heartbeat, decided).await.is_err() {
+                    break;
+                }
+            }
+        };
         tokio::select! {
             end = handler.serve(node, inbound, outbound) => end,
-            _ = leadership.wait_for(over) => SessionEnd::LeadershipLost,
+            () = lost => SessionEnd::LeadershipLost,
             () = self.closing.cancelled() => SessionEnd::Stopped,
         }
     }
