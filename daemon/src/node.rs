@@ -28,6 +28,7 @@ use weft_model::{
     Time,
     object::{NodeAddresses, NodeDescription, NodePlugin},
 };
+use weft_proto::compatibility::{Former, host_keeps};
 use weft_proto::v1::LeaveClusterRequest;
 use weft_worker::diagnostics::doctor::gather::is_full;
 use weft_worker::{Worker, host::facts};
@@ -219,7 +220,22 @@ impl Node {
             no_vxlan: closure.no_vxlan,
             disk_full: is_full(&self.settings.state_dir) || is_full(&self.worker.volumes().disk()),
             stopped: false,
+            asks_for_0_2: self.settings.asks_for_0_2,
+            from_0_2: (crate::origin::Origin::read(&self.settings.state_dir)
+                .and_then(|it| it.cluster))
+            .zip(identity)
+            .is_some_and(|(cluster, identity)| {
+                cluster.to_string() == identity.subject().cluster_id
+            }),
         })
+    }
+
+    /// Returns the behaviour of 0.2.0 that this host keeps, and on a manager that of the cluster.
+    pub fn held_back(&self) -> Vec<&'static str> {
+        let state = self.manager().map(|manager| manager.view());
+        let is_kept =
+            |it: &&Former| host_keeps(**it) || state.iter().any(|state| state.keeps(**it));
+        Former::ALL.iter().filter(is_kept).map(|it| it.text()).collect()
     }
 
     fn plugins(&self) -> std::collections::BTreeSet<NodePlugin> {

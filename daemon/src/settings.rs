@@ -16,6 +16,7 @@ use std::{
 use anyhow::Context as _;
 use tracing_subscriber::EnvFilter;
 use weft_model::WireguardBackend;
+use weft_proto::compatibility::{Former, host_keeps};
 
 use weft_docker_types::values;
 
@@ -62,6 +63,8 @@ pub struct Settings {
     pub registries: images::Settings,
     /// Use of the disk, in percent, above which unused images are removed.
     pub image_gc_threshold: u8,
+    /// Whether `compatibility` is "0.2", if it is given.
+    pub asks_for_0_2: Option<bool>,
     log_level: String,
     log_json: bool,
 }
@@ -123,6 +126,12 @@ impl Settings {
             }
             .checked()?,
             image_gc_threshold: gc_threshold(args.image_gc_threshold.or(file.image_gc_threshold))?,
+            asks_for_0_2: args
+                .compatibility
+                .or(file.compatibility)
+                .as_deref()
+                .map(is_0_2)
+                .transpose()?,
             log_level: args.log_level.or(file.log_level).unwrap_or_else(|| "info".to_owned()),
             log_json: match (args.log_format, file.log_format.as_deref()) {
                 (Some(LogFormat::Json), _) | (None, Some("json")) => true,
@@ -165,8 +174,8 @@ impl Settings {
             icc: network.icc.unwrap_or(plain.icc),
             ip: network.ip,
             ip_forward: network.ip_forward.unwrap_or(plain.ip_forward),
-            forward_all: network.ip_forward_no_drop.unwrap_or(plain.forward_all),
-            overlay_routes: network.overlay_routes.unwrap_or(plain.overlay_routes),
+            forward_all: network.ip_forward_no_drop.unwrap_or(host_keeps(Former::Forwarding)),
+            overlay_routes: network.overlay_routes.unwrap_or(host_keeps(Former::OverlayRoutes)),
             nftables: network.nftables.unwrap_or(plain.nftables),
             preload_vips: network.preload_vips.unwrap_or(plain.preload_vips),
             dns: network.dns.clone(),
@@ -197,6 +206,14 @@ impl Settings {
             .with_writer(std::io::stderr);
         let started = if self.log_json { log.json().try_init() } else { log.try_init() };
         started.map_err(|error| anyhow::anyhow!("cannot start the log: {error}"))
+    }
+}
+
+fn is_0_2(release: &str) -> anyhow::Result<bool> {
+    match release.strip_suffix(".0").unwrap_or(release) {
+        "0.2" => Ok(true),
+        "0.3" | "0.4" => Ok(false),
+        _ => anyhow::bail!("compatibility {release:?}: must be \"0.2\", \"0.3\" or \"0.4\""),
     }
 }
 

@@ -6,14 +6,15 @@
 //! the key is encrypted, on a line of its own.
 
 use std::borrow::Cow;
-use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::fs::{self, DirBuilder, File};
 use std::io::{self, Read as _, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use thiserror::Error;
+use weft_os::file;
 
 use super::identity::{Identity, IdentityError};
 use super::seal::{Cipher, NotOpened};
@@ -54,48 +55,14 @@ pub enum StoreError {
     Identity { path: PathBuf, source: IdentityError },
 }
 
-/// Steps of [`save`], between which a crash can happen.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Step {
-    MakeDirectory,
-    RemoveLeftover,
-    Create,
-    Write,
-    SyncFile,
-    Rename,
-    SyncDirectory,
-}
-
 /// Replaces the identity in `directory` (created with mode 0700 if missing). On return, it is
 /// synced to disk.
 pub fn save(directory: &Path, identity: &Identity, cipher: &Cipher) -> Result<(), StoreError> {
-    save_with_hook(directory, identity, cipher, &mut |_| Ok(()))
-}
-
-/// Like [`save`], with a callback before each step, by which tests simulate a crash.
-fn save_with_hook(
-    directory: &Path,
-    identity: &Identity,
-    cipher: &Cipher,
-    before: &mut dyn FnMut(Step) -> io::Result<()>,
-) -> Result<(), StoreError> {
-    let (next, target) = (directory.join(NEXT), directory.join(FILE));
-    before(Step::MakeDirectory)
-        .and_then(|()| make_directory(directory))
-        .map_err(failed("create", directory))?;
-    before(Step::RemoveLeftover).and_then(|()| remove(&next)).map_err(failed("remove", &next))?;
-    let mut file =
-        before(Step::Create).and_then(|()| create(&next)).map_err(failed("create", &next))?;
-    before(Step::Write)
-        .and_then(|()| file.write_all(encode(identity, cipher).as_bytes()))
-        .map_err(failed("write", &next))?;
-    before(Step::SyncFile).and_then(|()| file.sync_all()).map_err(failed("sync", &next))?;
-    before(Step::Rename)
-        .and_then(|()| fs::rename(&next, &target))
-        .map_err(failed("rename", &next))?;
-    before(Step::SyncDirectory)
-        .and_then(|()| File::open(directory)?.sync_all())
-        .map_err(failed("sync", directory))
+    make_directory(directory).map_err(failed("create", directory))?;
+    let (path, text) = (directory.join(FILE), encode(identity, cipher));
+    file::replace_through(&directory.join(NEXT), &path, |file| file.write_all(text.as_bytes()))
+        .and_then(|_| file::sync_parent(&path))
+        .map_err(failed("write", &path))
 }
 
 /// Loads the identity; `None` if there is none.
@@ -164,12 +131,6 @@ fn encode(identity: &Identity, cipher: &Cipher) -> String {
 /// Creates a directory; keeps the mode of an existing one.
 fn make_directory(directory: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(DIRECTORY_MODE).create(directory)
-}
-
-/// Creates a file. `create_new` does not follow links, so that an existing link cannot redirect the
-/// key to another file.
-fn create(path: &Path) -> io::Result<File> {
-    OpenOptions::new().write(true).create_new(true).mode(FILE_MODE).open(path)
 }
 
 /// Removes a file, if it exists.

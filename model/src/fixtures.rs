@@ -48,6 +48,8 @@ pub fn description(number: u8) -> NodeDescription {
         closed: false,
         no_vxlan: false,
         disk_full: false,
+        asks_for_0_2: None,
+        from_0_2: false,
         stopped: false,
         private: None,
     }

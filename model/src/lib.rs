@@ -10,6 +10,7 @@ pub mod assignments;
 mod backoff;
 pub mod check;
 pub mod command;
+pub mod compatibility;
 pub mod error;
 pub mod fault;
 #[doc(hidden)]

@@ -17,10 +17,11 @@ pub mod well_known {
 
 /// Encoding and decoding of all messages.
 pub use prost::Message;
+pub use weft_os::file;
 
 pub mod allocator;
+pub mod compatibility;
 pub mod convert;
-pub mod file;
 pub mod msgpack;
 pub mod session;
 pub mod vital;

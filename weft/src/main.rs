@@ -30,8 +30,10 @@ fn main() -> ExitCode {
     if argv.get(1).is_some_and(|word| word == "wire") {
         return weft_overlay::wireguard::main(argv.into_iter().skip(2));
     }
-    if argv.get(1).is_some_and(|word| word == weft_overlay::wireguard::gateway::VERB) {
-        return weft_overlay::wireguard::gateway::main();
+    if let [_, verb, run_dir] = &argv[..]
+        && verb == weft_overlay::wireguard::gateway::VERB
+    {
+        return weft_overlay::wireguard::gateway::main(run_dir.as_ref());
     }
     if argv.get(1).is_some_and(|word| word == weft_edge::VERB) {
         return weft_edge::main(argv.into_iter().skip(2));

@@ -26,6 +26,7 @@ pub mod diagnostics;
 pub mod events;
 #[doc(hidden)]
 pub mod fuzzing;
+pub mod helper;
 pub mod history;
 pub mod host;
 pub mod images;

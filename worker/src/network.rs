@@ -12,7 +12,6 @@ pub(crate) mod durations;
 pub mod edge;
 pub mod faults;
 pub mod firewall;
-mod helper;
 pub mod links;
 pub mod reconciler;
 pub mod tunnel;

@@ -11,7 +11,7 @@ use weft_worker_runtime::{
 use crate::agent::stand_in::{self, Ending};
 use crate::{
     attach::GatewayProcess, attach::Routers, network::faults, network::firewall,
-    network::tunnel::Process, network::tunnel::process::Program,
+    network::tunnel::Process,
 };
 
 /// Time between the stop signal and SIGKILL, for a container whose own is unknown.
@@ -42,18 +42,17 @@ pub async fn reset(
     containers: Containers,
 ) -> Result<Vec<String>, ResetError> {
     stand_in::end(run_dir, Ending::Withdraw).await;
-    let gateway = GatewayProcess::new(run_dir).configure(None).await;
+    GatewayProcess::new(run_dir).stop().await;
     crate::network::edge::Edge::new(run_dir).stop().await;
     let runtime = Embedded::new(EmbeddedConfig::new(run_dir, state_dir))?;
     let found = runtime.list().await?;
     let ended = found.iter().map(|found| end(&runtime, found, containers));
     let mut failures: Vec<String> = join_all(ended).await.into_iter().flatten().collect();
-    failures.extend(gateway.err().map(|error| format!("gateway for devices: {error}")));
     failures.extend(crate::plugins::stop_all(state_dir, run_dir).await);
     let holders = Holders::new(run_dir, state_dir)?;
     holders.end_all().await;
     failures.extend(Routers::new(run_dir, holders).remove_all());
-    Process::new(Program::default(), run_dir).stop().await;
+    Process::new(run_dir).supervisor.stop().await;
     let devices = own_devices().unwrap_or_default();
     failures.extend(firewall::remove(devices, containers == Containers::Remove).await);
     failures.extend(faults::remove_all(run_dir).err().map(|error| error.to_string()));

@@ -67,6 +67,7 @@ pub struct File {
     pub wireguard: Option<String>,
     #[serde(default)]
     pub insecure_registry: Vec<String>,
+    pub compatibility: Option<String>,
     pub image_gc_threshold: Option<u8>,
     #[serde(default)]
     pub registry_mirror: Vec<String>,

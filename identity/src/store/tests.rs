@@ -5,26 +5,15 @@ use std::os::unix::fs::{PermissionsExt as _, symlink};
 use super::*;
 use crate::testing::TestCa;
 
-const STEPS: [Step; 7] = [
-    Step::MakeDirectory,
-    Step::RemoveLeftover,
-    Step::Create,
-    Step::Write,
-    Step::SyncFile,
-    Step::Rename,
-    Step::SyncDirectory,
-];
-
 fn manager() -> Identity {
     TestCa::new("c1").manager("m1")
 }
 
-/// Saves up to the step `crash`, which fails.
-fn save_until(directory: &Path, identity: &Identity, crash: Step) {
-    let stopped = save_with_hook(directory, identity, &Cipher::default(), &mut |step| {
-        if step == crash { Err(io::Error::other("crash")) } else { Ok(()) }
-    });
-    assert!(stopped.is_err());
+/// Leaves what a save leaves that crashes after `length` bytes.
+fn save_until(directory: &Path, identity: &Identity, length: usize) {
+    let text: String = encode(identity, &Cipher::default()).chars().take(length).collect();
+    make_directory(directory).unwrap();
+    fs::write(directory.join(NEXT), text).unwrap();
 }
 
 fn loaded_serial(directory: &Path) -> Option<String> {
@@ -32,28 +21,15 @@ fn loaded_serial(directory: &Path) -> Option<String> {
 }
 
 #[test]
-fn steps_are_in_crash_safe_order() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut seen = Vec::new();
-    let mut record = |step| {
-        seen.push(step);
-        Ok(())
-    };
-    save_with_hook(directory.path(), &manager(), &Cipher::default(), &mut record).unwrap();
-    assert_eq!(seen, STEPS);
-}
-
-#[test]
 fn crash_leaves_the_old_or_the_new_identity() {
     let ca = TestCa::new("c1");
     let (old, new) = (ca.manager("m1"), ca.manager("m1"));
-    for crash in STEPS {
+    for crash in [0, 100, usize::MAX] {
         let directory = tempfile::tempdir().unwrap();
         let state = directory.path().join("state");
         save(&state, &old, &Cipher::default()).unwrap();
         save_until(&state, &new, crash);
-        let expected = if crash == Step::SyncDirectory { &new } else { &old };
-        assert_eq!(loaded_serial(&state), Some(expected.subject().serial.clone()), "{crash:?}");
+        assert_eq!(loaded_serial(&state), Some(old.subject().serial.clone()), "{crash:?}");
         save(&state, &new, &Cipher::default()).unwrap();
         assert_eq!(loaded_serial(&state), Some(new.subject().serial.clone()), "after {crash:?}");
         assert_eq!(fs::read_dir(&state).unwrap().count(), 1, "{crash:?} left something behind");
@@ -63,11 +39,11 @@ fn crash_leaves_the_old_or_the_new_identity() {
 #[test]
 fn crash_of_the_first_save_leaves_no_partial_identity() {
     let identity = manager();
-    for crash in STEPS {
+    for crash in [0, 100, usize::MAX] {
         let directory = tempfile::tempdir().unwrap();
         let state = directory.path().join("state");
         save_until(&state, &identity, crash);
-        assert_eq!(loaded_serial(&state).is_some(), crash == Step::SyncDirectory, "{crash:?}");
+        assert_eq!(loaded_serial(&state), None, "{crash:?}");
     }
 }
 

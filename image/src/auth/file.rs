@@ -3,7 +3,7 @@
 use std::{
     env, fs,
     io::{self, Write},
-    os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, fchown},
+    os::unix::fs::{DirBuilderExt, MetadataExt, fchown},
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -206,25 +206,12 @@ fn replace(path: &Path, text: &[u8]) -> io::Result<()> {
     let directory = directory.unwrap_or(Path::new("."));
     fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
     let new = directory.join(format!(".config.json.{}.new", std::process::id()));
-    // A file left by a killed process could have another mode.
-    match fs::remove_file(&new) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
-    let options = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).clone();
-    let written = options
-        .open(&new)
-        .inspect(|file| {
-            // With `sudo`, the file remains its user's. Others cannot change the owner.
-            let _ =
-                fs::metadata(path).and_then(|old| fchown(file, Some(old.uid()), Some(old.gid())));
-        })
-        .and_then(|mut file| file.write_all(text).and_then(|()| file.sync_all()))
-        .and_then(|()| fs::rename(&new, path));
-    if written.is_err() {
-        let _ = fs::remove_file(&new);
-    }
-    written
+    let fill = |file: &mut fs::File| {
+        // With `sudo`, the file remains its user's. Others cannot change the owner.
+        let _ = fs::metadata(path).and_then(|old| fchown(&file, Some(old.uid()), Some(old.gid())));
+        file.write_all(text)
+    };
+    weft_os::file::replace_through(&new, path, fill).map(drop)
 }
 
 fn key(host: &str) -> &str {

@@ -58,6 +58,9 @@ pub struct ClusterSpec {
     /// See [`ClusterSpec::daemon_grace`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub daemon_grace_period: Option<Duration>,
+    /// See [`crate::compatibility`]. The leader sets it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub from_0_2: bool,
 }
 
 /// Default of [`ClusterSpec::daemon_grace`].
@@ -96,6 +99,7 @@ impl Default for ClusterSpec {
             allow_faults: false,
             encrypt_ingress: false,
             daemon_grace_period: None,
+            from_0_2: false,
         }
     }
 }

@@ -131,6 +131,12 @@ pub struct NodeDescription {
     /// Whether the disk with the node's state or volumes is out of space or inodes, or nearly so.
     #[serde(default, skip_serializing_if = "is_default")]
     pub disk_full: bool,
+    /// Whether the setting `compatibility` is "0.2", if it is given.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub asks_for_0_2: Option<bool>,
+    /// Whether the node has seen this cluster come straight from 0.2.0.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub from_0_2: bool,
     /// Whether the daemon was stopped on purpose and has left its containers running. Releases that
     /// skip this field treat the node as any silent one, so it does not prevent a downgrade.
     #[serde(default, skip_serializing_if = "is_default")]

@@ -336,6 +336,8 @@ fn as_in_0_1_0(description: &NodeDescription) -> NodeDescription {
         closed: false,
         no_vxlan: false,
         disk_full: false,
+        asks_for_0_2: None,
+        from_0_2: false,
         stopped: false,
         ..description.clone()
     }

@@ -23,11 +23,12 @@ use nix::{
         stat::{Mode, umask},
     },
 };
+use weft_os::confine::WIRE;
 
 use crate::{
     engine::Engine,
     message::{self, Call, Request, Response, VERSION},
-    sys::{lock, receive_descriptor},
+    sys::{confine, lock, receive_descriptor},
 };
 
 pub const SOCKET: &str = "wire.sock";
@@ -59,6 +60,11 @@ fn failed(what: impl Into<String>) -> impl FnOnce(io::Error) -> RunError {
 /// Runs the engine of a run directory until it is told to stop or receives SIGTERM or SIGINT. It
 /// does nothing until it is configured.
 pub fn run(run_dir: &Path) -> Result<(), RunError> {
+    run_after(run_dir, || {})
+}
+
+/// Calls `opened` when it has its files, and no second thread yet.
+fn run_after(run_dir: &Path, opened: impl FnOnce()) -> Result<(), RunError> {
     let (sender, ended) = mpsc::channel();
     // Before the first thread is started, so that all threads block the signals and only the one
     // below receives them.
@@ -67,6 +73,7 @@ pub fn run(run_dir: &Path) -> Result<(), RunError> {
     let _lock = lock_directory(run_dir)?;
     let path = run_dir.join(SOCKET);
     let listener = listen(&path)?;
+    opened();
     let engine = Engine::new().map_err(failed("start the engine"))?;
     let engine = Arc::new(Mutex::new(engine));
     let on_signal = sender.clone();
@@ -79,7 +86,7 @@ pub fn run(run_dir: &Path) -> Result<(), RunError> {
     spawn("control", move || accept(&listener, &theirs, &sender))?;
     // An error would mean that all senders are gone, which also stops the engine.
     let _ = ended.recv();
-    // Fails if the directory was removed.
+    // Fails in a confined process; the daemon removes the socket then.
     let _ = fs::remove_file(path);
     Ok(())
 }
@@ -192,7 +199,9 @@ fn with_causes(error: &dyn std::error::Error) -> String {
 pub fn main(words: impl IntoIterator<Item = OsString>) -> ExitCode {
     let words: Vec<OsString> = words.into_iter().collect();
     let result = match words.as_slice() {
-        [flag, dir] if flag == "--run-dir" => run(Path::new(dir)).map_err(|it| with_causes(&it)),
+        [flag, dir] if flag == "--run-dir" => {
+            run_after(dir.as_ref(), || confine(&WIRE, dir.as_ref())).map_err(|it| with_causes(&it))
+        }
         _ => Err("usage: weft wire --run-dir DIR".to_owned()),
     };
     match result {

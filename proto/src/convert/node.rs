@@ -178,6 +178,8 @@ pub fn description(description: &NodeDescription) -> v1::NodeDescription {
         closed,
         no_vxlan,
         disk_full,
+        asks_for_0_2,
+        from_0_2,
         // Only the leader sets this.
         stopped: _,
     } = description.clone();
@@ -212,6 +214,8 @@ pub fn description(description: &NodeDescription) -> v1::NodeDescription {
         closed,
         no_vxlan,
         disk_full,
+        asks_for_0_2,
+        from_0_2,
     }
 }
 
@@ -254,6 +258,8 @@ pub fn description_of(wire: &v1::NodeDescription) -> Result<NodeDescription, Inv
         closed,
         no_vxlan,
         disk_full,
+        asks_for_0_2,
+        from_0_2,
     } = wire.clone();
     let clean = hostname.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b));
     if hostname.is_empty() || hostname.len() > HOSTNAME_MAX || !clean {
@@ -319,6 +325,8 @@ pub fn description_of(wire: &v1::NodeDescription) -> Result<NodeDescription, Inv
         closed,
         no_vxlan,
         disk_full,
+        asks_for_0_2,
+        from_0_2,
         unavailable_ports: ports
             .map(|port| word(Field::UnavailablePort, port))
             .collect::<Result<_, _>>()?,
@@ -390,6 +398,8 @@ mod tests {
             closed: true,
             no_vxlan: true,
             disk_full: true,
+            asks_for_0_2: Some(false),
+            from_0_2: true,
             stopped: false,
         }
     }

@@ -14,7 +14,6 @@ mod admission;
 mod body;
 mod client;
 mod config;
-mod confine;
 mod connection;
 mod control;
 #[doc(hidden)]
@@ -36,7 +35,6 @@ mod upstream;
 
 pub use client::{Client, ClientError};
 pub use config::{Certificate, Config, Route, Status, program};
-pub use confine::UID;
 pub use message::SOCKET;
 pub use options::{Limits, Options, VERB};
 pub use process::{main, main_with};
@@ -57,3 +55,6 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 fn failed<E: Into<io::Error>>(what: impl Display) -> impl FnOnce(E) -> io::Error {
     move |error| io::Error::other(format!("failed to {what}: {}", error.into()))
 }
+
+/// The user and group of the process.
+pub const UID: u32 = weft_os::confine::EDGE.user;

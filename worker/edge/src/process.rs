@@ -19,7 +19,6 @@ use tokio::{
 
 use crate::{
     config::{Status, program},
-    confine,
     control::{Control, End},
     failed, message,
     options::{Limits, Options},
@@ -73,7 +72,7 @@ async fn run(options: &Options, mut limits: Limits) -> io::Result<()> {
         connections: 0,
         unusable: BTreeMap::new(),
     };
-    confine::drop_privileges(&options.run_dir).map_err(failed("give up root"))?;
+    weft_os::confine::EDGE.confine(&options.run_dir).map_err(failed("give up root"))?;
 
     let shared = Arc::new(Shared::new(limits, status.https.port()));
     tokio::spawn(Arc::clone(&shared).close_idle_connections());

@@ -9,9 +9,7 @@ mod watch;
 use std::{
     io,
     net::SocketAddr,
-    os::fd::OwnedFd,
     path::{Path, PathBuf},
-    process::Stdio,
     time::Duration,
 };
 
@@ -19,24 +17,23 @@ use serde::{Deserialize, Serialize};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::UnixStream,
-    process::Command,
     time::timeout,
 };
 use tonic::{Status, transport::Channel};
-use weft_identity::{LiveIdentity, bind_unix};
+use weft_identity::LiveIdentity;
 use weft_model::{TaskId, command::TaskReport, spec::Field};
 use weft_proto::{
     convert::{session::Reports, value},
     v1::{StoppedRequest, dispatcher_service_client::DispatcherServiceClient},
 };
-use weft_worker_runtime::CgroupParents;
 
 pub use self::watch::main;
+use crate::helper::{Kind, Supervisor};
 
 /// First argument of the process.
-pub const VERB: &str = "stand-in";
+pub const VERB: &str = Kind::StandIn.verb();
 /// Socket in the run directory. A client writes an [`Ending`], and reads until the process exits.
-pub const SOCKET: &str = "stop.sock";
+pub const SOCKET: &str = Kind::StandIn.socket();
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// Time for which a withdrawal is tried, which includes the election of a leader.
 const WITHDRAW_WITHIN: Duration = Duration::from_secs(4);
@@ -96,22 +93,8 @@ impl Reporter {
 /// Starts the process in place of an earlier one.
 pub(crate) async fn start(run_dir: &Path, orders: &Orders) -> io::Result<()> {
     end(run_dir, Ending::Replaced).await;
-    // The socket is bound here, so that a reset right after the daemon's exit finds it.
-    let listener = bind_unix(&run_dir.join(SOCKET)).map_err(io::Error::other)?.into_std()?;
-    let mut child = Command::new("/proc/self/exe")
-        .arg0("weft")
-        .arg(VERB)
-        .arg(run_dir)
-        .stdin(Stdio::piped())
-        .stdout(OwnedFd::from(listener))
-        .stderr(Stdio::null())
-        // A signal from the daemon's terminal must not reach it.
-        .process_group(0)
-        .spawn()?;
-    if let Some(pid) = child.id() {
-        CgroupParents::detect(run_dir).hold(pid.cast_signed());
-    }
-    let mut input = child.stdin.take().ok_or(io::ErrorKind::BrokenPipe)?;
+    let started = Supervisor::new(Kind::StandIn, run_dir).start(&[run_dir.into()]).await;
+    let mut input = started.map_err(io::Error::other)?.ok_or(io::ErrorKind::BrokenPipe)?;
     input.write_all(&rmp_serde::to_vec_named(orders).map_err(io::Error::other)?).await
 }
 
@@ -122,6 +105,7 @@ pub(crate) async fn end(run_dir: &Path, ending: Ending) {
         connection.write_u8(ending as u8).await?;
         connection.read(&mut [0]).await
     };
-    // A process that hangs sends no reports either.
-    let _ = timeout(WITHDRAW_WITHIN + ANSWER_WITHIN, ended).await;
+    if timeout(WITHDRAW_WITHIN + ANSWER_WITHIN, ended).await.is_err() {
+        Supervisor::new(Kind::StandIn, run_dir).kill().await;
+    }
 }

@@ -28,7 +28,7 @@ const TICK: Duration = Duration::from_secs(1);
 
 impl AttachmentManager {
     /// Keeps the saved devices and the gateway's process in line with the assignments.
-    pub async fn run_gateway(self: Arc<Self>, process: GatewayProcess) {
+    pub async fn run_gateway(self: Arc<Self>, mut process: GatewayProcess) {
         let mut assigned = self.context.assigned.clone();
         loop {
             let (source, assignments) = assigned.borrow_and_update().clone();

@@ -26,7 +26,11 @@ use std::{cmp::Reverse, path::Path};
 
 pub use facts::Facts;
 
-use crate::{local::Pending, network::faults::LocalFault};
+use crate::{
+    helper::{Exposed, Kind},
+    local::Pending,
+    network::faults::LocalFault,
+};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
@@ -85,6 +89,13 @@ pub fn examine(facts: &Facts) -> Vec<Finding> {
             findings.extend(daemon.faults.iter().map(fault));
             findings.extend(daemon.pending.iter().map(setting));
             findings.extend(daemon.lost.iter().map(|files| lost(files)));
+            findings.extend(daemon.helpers.iter().filter_map(helper));
+            findings.extend(
+                daemon
+                    .held_back
+                    .iter()
+                    .map(|text| Finding::ok("compatibility", format!("as in 0.2: {text}"))),
+            );
             findings.extend(resolvers::examine(&daemon.resolvers));
             findings.extend(member::examine(daemon));
         }
@@ -111,6 +122,28 @@ fn fault(fault: &LocalFault) -> Finding {
 fn setting(pending: &Pending) -> Finding {
     let Pending { setting, why, hint } = pending;
     Finding::warning("settings", format!("{setting} is not in effect"), why, hint)
+}
+
+fn helper(helper: &Exposed) -> Option<Finding> {
+    let Exposed { kind, pid, .. } = helper;
+    let name = format!("the process {pid} ({})", kind.verb());
+    if helper.runs_other_program {
+        let text = format!("{name} runs another program than the daemon");
+        let why = match kind {
+            Kind::Edge => "a former edge keeps its open connections for up to an hour",
+            _ => "the daemon replaces it when it has the configuration for a new one",
+        };
+        let fix = format!("wait, or interrupt its traffic: kill {pid}");
+        return Some(Finding::warning("helpers", text, why, fix));
+    }
+    helper.is_root.then(|| {
+        Finding::warning(
+            "helpers",
+            format!("{name} reads packets from outside as root"),
+            "it failed to change its user; the daemon's log has the reason",
+            "in a user namespace, map the IDs up to 65535, and open /dev/net/tun to all users",
+        )
+    })
 }
 
 fn lost(files: &Path) -> Finding {

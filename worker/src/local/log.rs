@@ -159,23 +159,19 @@ impl Log {
         let length = bytes.len() as u64;
         self.copy = Copy::of(&self.path, &bytes);
         (self.file, self.length, self.snapshot) = (file, length, length);
-        let renamed = file::blocking(|| sync_directory(&self.path));
+        let renamed = file::blocking(|| file::sync_parent(&self.path));
         // Without the sync, a crash may restore the old file and lose later entries.
         self.broken = renamed.is_err();
         renamed.map_err(|source| self.error("cannot rewrite", source))
     }
 
     fn write_next(&self, state: &State) -> io::Result<(File, Vec<u8>)> {
-        let next = next_of(&self.path);
-        let mut options = OpenOptions::new();
-        options.read(true).write(true).create(true).truncate(true).mode(0o600);
-        let mut file = options.open(&next)?;
         let bytes = [&MAGIC_REWRITTEN[..], &encode(&RecordRef::Snapshot(state))?].concat();
-        file.write_all(&bytes)?;
-        failpoint!("local.log.rewrite.written");
-        file.sync_data()?;
-        failpoint!("local.log.rewrite.synced");
-        fs::rename(&next, &self.path)?;
+        let file = file::replace_through(&next_of(&self.path), &self.path, |file| {
+            file.write_all(&bytes)?;
+            failpoint!("local.log.rewrite.written");
+            Ok(())
+        })?;
         failpoint!("local.log.rewrite.renamed");
         Ok((file, bytes))
     }
@@ -191,7 +187,7 @@ impl Log {
         self.file.set_len(self.length)?;
         self.file.seek(SeekFrom::Start(self.length))?;
         self.file.sync_all()?;
-        sync_directory(&self.path)
+        file::sync_parent(&self.path)
     }
 
     fn error(&self, what: &'static str, source: io::Error) -> LogError {
@@ -232,11 +228,6 @@ fn restore(path: &Path) -> Result<(), LogError> {
 
 fn next_of(path: &Path) -> PathBuf {
     path.with_extension("new")
-}
-
-/// Syncs the directory, which makes the file's name durable.
-fn sync_directory(path: &Path) -> io::Result<()> {
-    path.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())
 }
 
 fn encode(record: &RecordRef<'_>) -> io::Result<Vec<u8>> {

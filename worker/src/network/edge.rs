@@ -13,24 +13,17 @@ use std::{
     time::Duration,
 };
 
-use nix::{sys::signal::Signal, unistd::Pid};
-use tokio::{
-    net::UnixStream,
-    time::{Instant, sleep, sleep_until},
-};
-use weft_edge::{Client, ClientError, Config, Options, SOCKET, VERB};
+use tokio::time::{Instant, sleep};
+use weft_edge::{Client, ClientError, Config, Options};
 use weft_model::{
     error::chain,
     spec::{HTTP_PORT, HTTPS_PORT},
 };
-use weft_worker_runtime::CgroupParents;
 
 pub use shared_port::SharedPort;
 
-use super::helper;
+use crate::helper::{Kind, Supervisor};
 
-/// Minimum time between two starts, for a process that keeps crashing.
-const RESTART_PAUSE: Duration = Duration::from_secs(1);
 /// How long the daemon may take to give up the shared port.
 const RELEASED_WITHIN: Duration = Duration::from_secs(1);
 const POLL: Duration = Duration::from_millis(5);
@@ -47,12 +40,9 @@ pub struct WantedEdge {
 pub(crate) struct Edge {
     run_dir: PathBuf,
     client: Client,
-    cgroups: CgroupParents,
+    pub(super) supervisor: Supervisor,
     shared: Arc<SharedPort>,
-    /// Closes when the process exits.
-    connection: Option<UnixStream>,
     applied: Option<Config>,
-    next_start: Instant,
 }
 
 impl Edge {
@@ -60,11 +50,9 @@ impl Edge {
         Self {
             run_dir: run_dir.to_owned(),
             client: Client::new(run_dir),
-            cgroups: CgroupParents::detect(run_dir),
+            supervisor: Supervisor::new(Kind::Edge, run_dir),
             shared: Arc::new(SharedPort::new()),
-            connection: None,
             applied: None,
-            next_start: Instant::now(),
         }
     }
 
@@ -76,12 +64,12 @@ impl Edge {
     /// has changed.
     pub(crate) async fn serve(&mut self, wanted: WantedEdge, verify: bool) -> Result<(), String> {
         let config = Config { cluster: Some(self.shared.socket_name()), ..wanted.config };
-        if !self.connection.as_ref().is_some_and(helper::is_open) {
+        if !self.supervisor.is_running() {
             let address = wanted.address.unwrap_or(Ipv6Addr::UNSPECIFIED.into());
-            (self.connection, self.applied) = (None, None);
-            let connection = self.adopt_or_start(address).await;
-            self.shared.claim(connection.is_ok());
-            self.connection = Some(connection?);
+            self.applied = None;
+            let running = self.run(address).await;
+            self.shared.claim(running.is_ok());
+            running?;
         }
         let answer = match self.applied.as_ref() == Some(&config) {
             true if !verify => return Ok(()),
@@ -98,62 +86,39 @@ impl Edge {
             }
             Err(error) => {
                 // It would go on sending requests to addresses that other tasks may get.
-                self.kill().await;
+                self.supervisor.kill().await;
                 self.applied = None;
                 Err(chain(&error))
             }
         }
     }
 
-    /// Waits until the process has exited and may be started again; forever if it is not running.
-    pub(crate) async fn ended(&mut self) {
-        let Some(connection) = &self.connection else { return std::future::pending().await };
-        helper::hung_up(connection).await;
-        sleep_until(self.next_start).await;
-        tracing::warn!("the edge has exited");
-        self.connection = None;
-    }
-
     /// Stops the process if it is running.
     pub(crate) async fn stop(&mut self) {
-        if self.connection.take().is_none() && !self.run_dir.join(SOCKET).exists() {
-            return;
-        }
-        let ended = self.connect().await.as_ref().and_then(helper::pid).map(Pid::as_raw);
-        if let Err(ClientError::Io(_)) = self.client.stop().await {
-            self.kill().await;
-        }
-        // A file that stays only causes another attempt.
-        let _ = std::fs::remove_file(self.run_dir.join(SOCKET));
+        let request = async {
+            let is_stopped = self.client.stop().await.is_ok();
+            // The daemon need not wait for the last connections.
+            self.shared.claim(!is_stopped);
+            is_stopped
+        };
+        self.supervisor.stop_by(request).await;
         self.shared.claim(false);
-        tracing::info!("stopped the edge");
-        let cgroups = self.cgroups.clone();
-        // Fails only after a panic, which leaves an empty cgroup.
-        let _ = tokio::task::spawn_blocking(move || cgroups.remove_unused(ended)).await;
     }
 
-    async fn adopt_or_start(&mut self, address: IpAddr) -> Result<UnixStream, String> {
+    async fn run(&mut self, address: IpAddr) -> Result<(), String> {
         let is_same = |ip: IpAddr| ip == address || ip.is_unspecified() && address.is_unspecified();
-        match self.client.status().await {
-            Ok(status) if is_same(status.http.ip()) => {
-                // The new process takes over the sockets. If it fails, the old one serves on.
-                if status.program != weft_edge::program() {
-                    match self.start(address).await {
-                        Ok(connection) => return Ok(connection),
-                        Err(why) => tracing::warn!(why, "failed to replace the edge"),
-                    }
-                }
-                if let Some(connection) = self.connect().await {
-                    tracing::info!(pid = status.pid, "adopted the edge");
-                    return Ok(connection);
-                }
-            }
-            Ok(_) => self.stop().await,
-            Err(ClientError::Io(_)) => self.kill().await,
-            Err(ClientError::NotRunning) => {}
+        let has_ports = self.client.status().await.map(|status| is_same(status.http.ip()));
+        match has_ports {
+            Ok(false) => self.stop().await,
+            Err(ClientError::Io(_)) => self.supervisor.kill().await,
+            Ok(true) | Err(ClientError::NotRunning) => {}
         }
-        self.free_ports(address).await?;
-        self.start(address).await
+        if !matches!(has_ports, Ok(true)) {
+            self.free_ports(address).await?;
+        }
+        let [http, https] = [HTTP_PORT, HTTPS_PORT].map(|port| SocketAddr::new(address, port));
+        let arguments = Options { run_dir: self.run_dir.clone(), http, https }.arguments();
+        self.supervisor.ensure(&arguments).await.map_err(|error| chain(&error))
     }
 
     /// Takes the shared port from the daemon, but only if the edge can have the other one, too.
@@ -167,30 +132,6 @@ impl Edge {
                 result => return result,
             }
         }
-    }
-
-    async fn start(&mut self, address: IpAddr) -> Result<UnixStream, String> {
-        self.next_start = Instant::now() + RESTART_PAUSE;
-        let [http, https] = [HTTP_PORT, HTTPS_PORT].map(|port| SocketAddr::new(address, port));
-        let mut words = Options { run_dir: self.run_dir.clone(), http, https }.arguments();
-        words.insert(0, VERB.into());
-        let mut child = helper::spawn("/proc/self/exe".as_ref(), words, &self.cgroups)
-            .map_err(|error| format!("failed to start the edge: {error}"))?;
-        let connection = helper::wait_for_socket(&mut child, &self.run_dir.join(SOCKET)).await;
-        let connection = connection.ok_or("the edge did not start; see the daemon's log")?;
-        tracing::info!(pid = child.id(), "started the edge");
-        tokio::spawn(async move { child.wait().await });
-        Ok(connection)
-    }
-
-    async fn kill(&self) {
-        if let Some(connection) = self.connect().await.as_ref().or(self.connection.as_ref()) {
-            helper::signal(connection, Signal::SIGKILL).await;
-        }
-    }
-
-    async fn connect(&self) -> Option<UnixStream> {
-        UnixStream::connect(self.run_dir.join(SOCKET)).await.ok()
     }
 }
 

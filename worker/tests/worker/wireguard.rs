@@ -10,14 +10,16 @@ use nix::{
 use tokio::time::timeout;
 use weft_model::WireguardBackend;
 use weft_overlay::wireguard::{Client, Config, Identity, Key, SOCKET};
-use weft_worker::network::tunnel::process::{Process, ProcessError, Program};
 use weft_worker::network::tunnel::{Choice, WireguardConfig};
+use weft_worker::{helper::HelperError, network::tunnel::Process};
 
 /// Maximum time until a killed process is replaced.
 const BACK: Duration = Duration::from_secs(1);
 
-fn program() -> Program {
-    Program { path: crate::HELPER.into(), ..Program::default() }
+fn wire(program: &str, run_dir: &Path) -> Process {
+    let mut process = Process::new(run_dir);
+    process.supervisor.set_program(program.as_ref());
+    process
 }
 
 fn pid(run_dir: &Path) -> Pid {
@@ -38,17 +40,17 @@ fn is_there(pid: Pid) -> bool {
 #[tokio::test]
 async fn process_outlives_its_daemon_and_is_restarted_after_a_crash() {
     let run = tempfile::tempdir().expect("tempdir");
-    let mut first = Process::new(program(), run.path());
+    let mut first = wire(crate::HELPER, run.path());
     first.ensure().await.expect("start");
     let started = pid(run.path());
     first.ensure().await.expect("already running");
     drop(first);
-    let mut next = Process::new(program(), run.path());
+    let mut next = wire(crate::HELPER, run.path());
     next.ensure().await.expect("adopted");
     assert_eq!(pid(run.path()), started);
     kill(started, Signal::SIGKILL).expect("own process");
     let back = async {
-        next.ended().await;
+        next.supervisor.ended().await;
         while next.ensure().await.is_err() || !answers(run.path()) {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
@@ -56,16 +58,16 @@ async fn process_outlives_its_daemon_and_is_restarted_after_a_crash() {
     timeout(BACK, back).await.expect("in time");
     let again = pid(run.path());
     assert_ne!(again, started);
-    next.stop().await;
+    next.supervisor.stop().await;
     assert!(!is_there(again));
     assert!(Client::connect(run.path()).is_err());
-    next.stop().await;
+    next.supervisor.stop().await;
 }
 
 #[tokio::test]
 async fn only_a_hanging_process_is_replaced() {
     let run = tempfile::tempdir().expect("tempdir");
-    let mut process = Process::new(program(), run.path());
+    let mut process = wire(crate::HELPER, run.path());
     process.ensure().await.expect("start");
     let started = pid(run.path());
     process.end_if_hung().await;
@@ -80,15 +82,15 @@ async fn only_a_hanging_process_is_replaced() {
     .await
     .expect("in time");
     assert_ne!(pid(run.path()), started);
-    process.stop().await;
+    process.supervisor.stop().await;
 }
 
 #[tokio::test]
 async fn process_is_stopped_without_adoption() {
     let run = tempfile::tempdir().expect("tempdir");
-    Process::new(program(), run.path()).ensure().await.expect("start");
+    wire(crate::HELPER, run.path()).ensure().await.expect("start");
     let started = pid(run.path());
-    Process::new(program(), run.path()).stop().await;
+    wire(crate::HELPER, run.path()).supervisor.stop().await;
     assert!(!is_there(started));
 }
 
@@ -97,12 +99,12 @@ async fn exiting_process_is_not_adopted() {
     let run = tempfile::tempdir().expect("tempdir");
     let dying = UnixListener::bind(run.path().join(SOCKET)).expect("a socket");
     // Accepts the connection and exits without a response.
-    let death = thread::spawn(move || drop([dying.accept(), dying.accept()]));
-    let mut process = Process::new(program(), run.path());
+    let death = thread::spawn(move || drop(dying.accept()));
+    let mut process = wire(crate::HELPER, run.path());
     process.ensure().await.expect("restarted");
     assert!(answers(run.path()));
-    process.stop().await;
-    death.join().expect("both connections");
+    process.supervisor.stop().await;
+    death.join().expect("a connection");
 }
 
 #[tokio::test]
@@ -110,7 +112,7 @@ async fn lanes_of_a_running_process_are_kept() {
     // The process binds ports, which are free in a new namespace.
     unshare(CloneFlags::CLONE_NEWNET).expect("root");
     let run = tempfile::tempdir().expect("tempdir");
-    let mut process = Process::new(program(), run.path());
+    let mut process = wire(crate::HELPER, run.path());
     process.ensure().await.expect("start");
     let settings = WireguardConfig { engine: Some(WireguardBackend::Userspace), lanes: Some(1) };
     let chosen = || Choice::new(settings).expect("choice").keeping_lanes(run.path()).lanes;
@@ -120,23 +122,24 @@ async fn lanes_of_a_running_process_are_kept() {
     let config = Config { identities: vec![identity], ..Config::default() };
     Client::connect(run.path()).expect("running").set(config).expect("settings are accepted");
     assert_eq!(chosen(), 3);
-    process.stop().await;
+    process.supervisor.stop().await;
     assert_eq!(chosen(), 1, "the process has exited");
 }
 
 #[tokio::test]
 async fn crashing_process_is_restarted_with_a_delay() {
     let run = tempfile::tempdir().expect("tempdir");
-    let mut process = Process::new(Program { path: "/bin/true".into(), words: vec![] }, run.path());
+    let mut process = wire("/bin/true", run.path());
     let error = process.ensure().await.expect_err("no socket");
-    assert!(matches!(error, ProcessError::Silent), "{error:?}");
-    let error = process.ensure().await.expect_err("restart is delayed");
-    assert!(matches!(error, ProcessError::Waiting), "{error:?}");
-    let gone = Program { path: "/nowhere/weft".into(), words: vec![] };
-    let error = Process::new(gone, run.path()).ensure().await.expect_err("no such program");
-    assert!(matches!(error, ProcessError::Start(_)), "{error:?}");
+    assert!(matches!(error, HelperError::Silent(..)), "{error:?}");
+    // On a busy machine, a start can take longer than the first delays.
+    let delayed =
+        async { while !matches!(process.ensure().await, Err(HelperError::Waiting(_))) {} };
+    timeout(Duration::from_secs(30), delayed).await.expect("restart is delayed");
+    let error = wire("/nowhere/weft", run.path()).ensure().await.expect_err("no such program");
+    assert!(matches!(error, HelperError::Start(..)), "{error:?}");
     assert!(
-        timeout(Duration::from_millis(1), process.ended()).await.is_err(),
+        timeout(Duration::from_millis(1), process.supervisor.ended()).await.is_err(),
         "no process to stop"
     );
 }

@@ -1,17 +1,19 @@
-//! The only exchange between daemon and gateway: a complete configuration, and the status after it.
+//! The exchange between daemon and gateway: a complete configuration, and the status after it. The
+//! daemon then opens the interfaces that the gateway lacks, which takes root, and gets a second status.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
     net::{IpAddr, SocketAddr},
-    os::unix::net::UnixStream,
+    os::{fd::AsFd as _, unix::net::UnixStream},
     path::PathBuf,
     time::{Duration, SystemTime},
 };
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Key, message};
+use super::tun;
+use crate::{Key, message, sys::send_descriptor};
 
 /// Name of the gateway's socket in the run directory.
 pub const SOCKET: &str = "gateway.sock";
@@ -50,14 +52,42 @@ pub struct DeviceStatus {
     pub received_bytes: u64,
     pub sent_bytes: u64,
     pub denied_packets: u64,
+    #[serde(default)]
+    pub lacks_interface: bool,
 }
 
 /// Replaces the configuration through a new connection to [`SOCKET`]. Without one, the gateway ends
-/// all connections and exits. Blocks.
-pub fn configure(mut stream: &UnixStream, config: Option<&Config>) -> io::Result<Statuses> {
+/// all connections and exits. A new process continues from the statuses in `last`. Blocks.
+pub fn configure(
+    mut stream: &UnixStream,
+    config: Option<&Config>,
+    last: &Statuses,
+) -> io::Result<Statuses> {
     limit_time(stream)?;
     message::write(&mut stream, &config)?;
-    message::read(&mut stream)
+    let mut statuses: Statuses = message::read(&mut stream)?;
+    let devices = config.iter().flat_map(|it| &it.devices);
+    let (mut resumed, mut files, mut errors) = (Statuses::new(), Vec::new(), BTreeMap::new());
+    for (key, device) in
+        devices.filter(|(key, _)| statuses.get(key).is_some_and(|it| it.lacks_interface))
+    {
+        match tun::open(&device.netns, &device.interface) {
+            Ok(file) => {
+                resumed.insert(*key, last.get(key).cloned().unwrap_or_default());
+                files.push(file);
+            }
+            Err(error) => _ = errors.insert(key, format!("failed to open a TUN device: {error}")),
+        }
+    }
+    if !files.is_empty() {
+        message::write(&mut stream, &resumed)?;
+        files.iter().try_for_each(|file| send_descriptor(stream, file.as_fd()))?;
+        statuses = message::read(&mut stream)?;
+    }
+    for (key, status) in &mut statuses {
+        status.error = status.error.take().or(errors.remove(key));
+    }
+    Ok(statuses)
 }
 
 pub(super) fn limit_time(stream: &UnixStream) -> io::Result<()> {

@@ -100,6 +100,31 @@ impl Peers {
         }
     }
 
+    /// Takes the status that a device had in an earlier process, and returns its number.
+    pub fn resume(&mut self, key: Key, last: DeviceStatus) -> Option<Number> {
+        let (number, peer) = self.peers.iter_mut().find(|(_, peer)| peer.key == key)?;
+        if peer.status.seen.is_none() {
+            peer.status = last;
+        }
+        Some(*number)
+    }
+
+    /// Begins a handshake with a device that still uses the session of an earlier process. By itself
+    /// it would do so only after 15 seconds.
+    fn call_back(&mut self, route: Route, out: &mut impl Output) {
+        let remote = SocketAddr::new(route.remote.ip().to_canonical(), route.remote.port());
+        for peer in self.peers.values_mut() {
+            if peer.route.is_none() && peer.status.seen.is_some_and(|(_, from)| from == remote) {
+                peer.route = Some(route);
+                send(
+                    peer.tunnel.format_handshake_initiation(&mut self.buffer, false),
+                    peer.route,
+                    out,
+                );
+            }
+        }
+    }
+
     /// Removes the other devices and resets their connections, so that no server waits for them.
     fn keep(&mut self, out: &mut impl Output, stays: impl Fn(&Peer) -> bool) {
         self.peers.retain(|number, peer| {
@@ -135,7 +160,7 @@ impl Peers {
         out: &mut impl Output,
     ) {
         let Some(number) = self.claimed_sender(route.remote.ip(), datagram) else { return };
-        let Some(peer) = self.peers.get_mut(&number) else { return };
+        let Some(peer) = self.peers.get_mut(&number) else { return self.call_back(route, out) };
         match peer.tunnel.decapsulate(None, datagram, &mut self.buffer) {
             TunnResult::Err(_) => return,
             TunnResult::Done => {}

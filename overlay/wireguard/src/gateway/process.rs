@@ -1,13 +1,14 @@
 //! The gateway's process: one thread moves the packets, and one reads the daemon's messages.
 
 use std::{
-    collections::{BTreeMap, btree_map::Entry},
+    collections::BTreeMap,
     fs::File,
     io::{self, Read as _, Write as _},
     os::{
         fd::AsFd as _,
         unix::net::{UnixListener, UnixStream},
     },
+    path::Path,
     process::ExitCode,
     sync::{Arc, mpsc},
     thread,
@@ -17,14 +18,13 @@ use std::{
 use nix::sys::socket::{Backlog, getsockopt, listen, sockopt};
 
 use super::{
-    config::{Config, Device, DeviceStatus, Statuses, limit_time},
+    config::{Config, DeviceStatus, Statuses, limit_time},
     peers::{Number, Output, PACKET_MAX, Peers, Route},
     socket::Socket,
-    tun,
 };
 use crate::{
     Key, message,
-    sys::{Poller, Wake},
+    sys::{Poller, Wake, confine, receive_descriptor},
 };
 
 /// The first argument of the process.
@@ -38,23 +38,32 @@ const BATCH: usize = 64;
 const ORDERS: u64 = u64::MAX;
 const DATAGRAMS: u64 = u64::MAX - 1;
 
-type Order = (Option<Config>, UnixStream);
+/// A message of the daemon, and the connection for the answer.
+type Order = (Change, UnixStream);
 
-/// Entry point of `weft gateway`, whose standard input is the socket that the daemon connects to.
-pub fn main() -> ExitCode {
-    let Err(error) = run() else { return ExitCode::SUCCESS };
+enum Change {
+    Config(Option<Config>),
+    /// With the last status that the daemon knows.
+    Interfaces(Vec<(Key, DeviceStatus, File)>),
+}
+
+/// Entry point of `weft gateway`, whose standard output is the socket that the daemon connects to.
+pub fn main(run_dir: &Path) -> ExitCode {
+    let Err(error) = run(run_dir) else { return ExitCode::SUCCESS };
     // Writing fails if the daemon that started this process is gone.
     let _ = writeln!(io::stderr(), "error: {VERB}: {error}");
     ExitCode::FAILURE
 }
 
-fn run() -> io::Result<()> {
-    if getsockopt(&io::stdin(), sockopt::AcceptConn) != Ok(true) {
+fn run(run_dir: &Path) -> io::Result<()> {
+    if getsockopt(&io::stdout(), sockopt::AcceptConn) != Ok(true) {
         return Err(io::Error::other("only the daemon starts this process"));
     }
-    let listener = UnixListener::from(io::stdin().as_fd().try_clone_to_owned()?);
+    let listener = UnixListener::from(io::stdout().as_fd().try_clone_to_owned()?);
     // Makes this process the peer of new connections, so that the daemon can end it if it hangs.
     listen(&listener, Backlog::MAXCONN)?;
+    listener.set_nonblocking(false)?;
+    confine(&weft_os::confine::GATEWAY, run_dir);
     let (poller, wake) = (Poller::new()?, Arc::new(Wake::new()?));
     poller.watch(&*wake, ORDERS)?;
     let ((sender, orders), theirs) = (mpsc::channel(), Arc::clone(&wake));
@@ -84,19 +93,32 @@ fn run() -> io::Result<()> {
 
 fn accept(listener: &UnixListener, orders: &mpsc::Sender<Order>, wake: &Wake) {
     for stream in listener.incoming() {
-        let Ok(mut stream) = stream else {
+        let Ok(stream) = stream else {
             // Out of file descriptors.
             thread::sleep(TICK);
             continue;
         };
         let caller = getsockopt(&stream, sockopt::PeerCredentials);
-        if caller.is_ok_and(|it| it.uid() == nix::unistd::geteuid().as_raw())
-            && let Ok(config) = limit_time(&stream).and_then(|()| message::read(&mut stream))
-            && orders.send((config, stream)).is_ok()
-        {
-            wake.wake();
+        if caller.is_ok_and(|it| [0, nix::unistd::geteuid().as_raw()].contains(&it.uid())) {
+            // The daemon closes the connection when it has no more to say.
+            let _ = read_orders(&stream, orders, wake);
         }
     }
+}
+
+fn read_orders(
+    mut stream: &UnixStream,
+    orders: &mpsc::Sender<Order>,
+    wake: &Wake,
+) -> io::Result<()> {
+    let pass = move |change| {
+        orders.send((change, stream.try_clone()?)).map(|()| wake.wake()).map_err(io::Error::other)
+    };
+    limit_time(stream)?;
+    pass(Change::Config(message::read(&mut stream)?))?;
+    let resumed = message::read::<Statuses>(&mut stream)?.into_iter();
+    let interfaces = resumed.map(|(key, last)| Ok((key, last, receive_descriptor(stream)?.into())));
+    pass(Change::Interfaces(interfaces.collect::<io::Result<_>>()?))
 }
 
 /// The descriptors that packets leave through. A packet that one of them refuses is lost.
@@ -117,24 +139,12 @@ impl Output for Ends {
 }
 
 impl Ends {
-    /// Opens what a device needs and is not open yet.
-    fn open(
-        &mut self,
-        poller: &Poller,
-        port: u16,
-        number: Number,
-        device: &Device,
-    ) -> Result<(), String> {
+    fn listen(&mut self, poller: &Poller, port: u16) -> Result<(), String> {
         if self.socket.is_none() {
             let socket =
                 Socket::bind(port).and_then(|it| poller.watch(&it, DATAGRAMS).map(|()| it));
             let failed = |error| format!("failed to listen on port {port}/udp: {error}");
             self.socket = Some(socket.map_err(failed)?);
-        }
-        if let Entry::Vacant(entry) = self.interfaces.entry(number) {
-            let file = tun::open(&device.netns, &device.interface);
-            let file = file.and_then(|it| poller.watch(&it, number.into()).map(|()| it));
-            entry.insert(file.map_err(|error| format!("failed to open a TUN device: {error}"))?);
         }
         Ok(())
     }
@@ -154,29 +164,44 @@ impl Gateway {
         Self { poller, identity: None, peers, ends: Ends::default() }
     }
 
-    fn obey(&mut self, (config, mut stream): Order) {
+    fn obey(&mut self, (change, mut stream): Order) {
+        match change {
+            Change::Config(config) => self.configure(config),
+            Change::Interfaces(interfaces) => {
+                for (key, last, file) in interfaces {
+                    if let Some(number) = self.peers.resume(key, last)
+                        && self.poller.watch(&file, number.into()).is_ok()
+                    {
+                        self.ends.interfaces.insert(number, file);
+                    }
+                }
+            }
+        }
+        let error = self.identity.and_then(|(_, port)| self.ends.listen(&self.poller, port).err());
+        let statuses = self.peers.all().iter().map(|(number, peer)| {
+            let lacks_interface = !self.ends.interfaces.contains_key(number);
+            (
+                peer.key,
+                DeviceStatus { error: error.clone(), lacks_interface, ..peer.status.clone() },
+            )
+        });
         // A daemon that gets no answer asks again.
-        let _ = message::write(&mut stream, &self.configure(config));
+        let _ = message::write(&mut stream, &statuses.collect::<Statuses>());
     }
 
-    fn configure(&mut self, config: Option<Config>) -> Statuses {
+    fn configure(&mut self, config: Option<Config>) {
         let identity = config.as_ref().map(|it| (it.private_key, it.port));
         let is_new = std::mem::replace(&mut self.identity, identity) != identity;
         if is_new {
             self.peers.set(BTreeMap::new(), &mut self.ends);
             self.ends = Ends::default();
         }
-        let Some(Config { private_key, port, devices }) = config else { return Statuses::new() };
+        let Some(Config { private_key, devices, .. }) = config else { return };
         if is_new {
             self.peers = Peers::new(private_key);
         }
         self.peers.set(devices, &mut self.ends);
         self.ends.interfaces.retain(|number, _| self.peers.all().contains_key(number));
-        let statuses = self.peers.all().iter().map(|(number, peer)| {
-            let error = self.ends.open(&self.poller, port, *number, &peer.device).err();
-            (peer.key, DeviceStatus { error, ..peer.status.clone() })
-        });
-        statuses.collect()
     }
 
     fn read_datagrams(&mut self, buffer: &mut [u8]) {

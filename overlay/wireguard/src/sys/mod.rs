@@ -6,7 +6,11 @@ mod sockopt;
 mod tap;
 mod udp;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::{
+    io::{self, Write as _},
+    path::Path,
+    sync::{Mutex, MutexGuard, PoisonError},
+};
 
 pub use descriptor::{receive_descriptor, send_descriptor};
 pub use poller::{Poller, Wake};
@@ -17,4 +21,12 @@ pub use udp::{Extra, Received, SEGMENTS, SEND_BYTES, Sending, Udp};
 /// The data is valid after a panic of its holder: under these locks values are only replaced.
 pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Gives up root where the host allows that. Elsewhere `weft doctor` names the process.
+pub fn confine(rights: &weft_os::confine::Rights, run_dir: &Path) {
+    if let Err(error) = rights.confine(run_dir) {
+        // Writing fails if the daemon that started this process is gone.
+        let _ = writeln!(io::stderr(), "warning: failed to give up root: {error}");
+    }
 }

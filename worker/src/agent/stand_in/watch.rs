@@ -10,6 +10,7 @@ use std::{
     time::Duration,
 };
 
+use nix::sys::socket::{Backlog, listen};
 use tokio::{
     io::AsyncReadExt as _,
     net::{UnixListener, UnixStream},
@@ -44,7 +45,8 @@ pub fn main(run_dir: &Path) -> ExitCode {
 fn run(run_dir: &Path) -> Result<(), Box<dyn Error>> {
     let listener = io::stdout().as_fd().try_clone_to_owned()?;
     let listener = std::os::unix::net::UnixListener::from(listener);
-    listener.local_addr()?;
+    // Makes this process the peer of new connections, so that a daemon can end it if it hangs.
+    listen(&listener, Backlog::MAXCONN)?;
     let mut input = Vec::new();
     io::Read::read_to_end(&mut io::stdin(), &mut input)?;
     let orders: Orders = weft_proto::msgpack::decode(&input)?;

@@ -117,6 +117,9 @@ pub struct Daemon {
     pub forks: Vec<(String, String)>,
     /// Files of containers that are missing from the node's log.
     pub lost: Vec<PathBuf>,
+    /// Behaviour of 0.2.0 that the setting `compatibility` keeps.
+    pub held_back: Vec<&'static str>,
+    pub helpers: Vec<crate::helper::Exposed>,
     pub firewall: Firewall,
     /// DNS servers for containers, and whether each has answered.
     pub resolvers: Vec<(SocketAddr, bool)>,

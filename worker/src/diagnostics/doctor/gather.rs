@@ -237,6 +237,7 @@ pub fn daemon(worker: &Worker) -> facts::Daemon {
         failed,
         pending: worker.local().map(|local| local.pending()).unwrap_or_default(),
         lost: worker.lost(),
+        helpers: crate::helper::exposed(),
         faults: worker.faults().map(|faults| faults.in_force()).unwrap_or_default(),
         locked: worker.session_status().borrow().locked,
         ..facts::Daemon::default()

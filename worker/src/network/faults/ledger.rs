@@ -77,9 +77,8 @@ impl Ledger {
         let entries = self.entries.iter();
         let entries = entries
             .map(|(id, it)| (*id, it.created, it.serial, uptime + it.ends.duration_since(now)));
-        let next = self.file.with_extension("new");
-        fs::write(&next, serde_json::to_vec(&Stored { boot, entries: entries.collect() })?)?;
-        fs::rename(next, &self.file)
+        let stored = serde_json::to_vec(&Stored { boot, entries: entries.collect() })?;
+        weft_proto::file::replace(&self.file, &stored)
     }
 }
 

@@ -17,7 +17,6 @@ use crate::network::{
     faults::Faults,
     firewall::Firewalls,
     tunnel::Process,
-    tunnel::process::Program,
 };
 
 /// Duration after which a reconciliation may be waiting for a userspace WireGuard process that
@@ -94,7 +93,7 @@ impl LiveKernel {
     pub fn open(run_dir: &Path, holders: Holders) -> Result<Self, ReconcilerError> {
         let reconciler = Arc::new(Reconciler::new(run_dir)?);
         let changes = reconciler.changed();
-        let process = Process::new(Program::default(), run_dir);
+        let process = Process::new(run_dir);
         let paths = PathMonitor::open(run_dir).map_err(ReconcilerError::Open)?;
         let (ports, silent) = (PortHolder::new(holders), SilenceMonitor::new());
         let firewalls = Arc::new(Firewalls::start());
@@ -127,9 +126,6 @@ impl HostKernel for LiveKernel {
         let tunnel = desired.tunnel.as_ref();
         let needed = desired.paths.is_some()
             || tunnel.is_some_and(|tunnel| tunnel.engine == WireguardBackend::Userspace);
-        if desired.paths.is_some() {
-            self.process.end_if_without_paths().await;
-        }
         if needed && let Err(error) = self.process.ensure().await {
             tracing::error!(%error, source = ?std::error::Error::source(&error), "failed to run the userspace WireGuard process");
         }
@@ -147,7 +143,7 @@ impl HostKernel for LiveKernel {
         self.paths.follow(&desired, report.underlay_mtu);
         self.silent.nodes.follow(&desired);
         if !needed && completeness == Completeness::Complete {
-            self.process.stop().await;
+            self.process.supervisor.stop().await;
         }
         Ok(report)
     }
@@ -182,8 +178,8 @@ impl HostKernel for LiveKernel {
                 weft_proto::vital::report("kernel events");
                 std::future::pending().await
             },
-            () = self.process.ended() => {}
-            () = self.edge.ended() => {}
+            () = self.process.supervisor.ended() => {}
+            () = self.edge.supervisor.ended() => {}
             () = self.paths.changed() => {}
             () = self.silent.changed() => {}
         }
