@@ -261,6 +261,7 @@ async fn info(node: &Node) -> Result<InfoResponse, Status> {
         data_path: Some(data_path(node)),
         wireguard: format!("{} ({})", wireguard.engine.word(), wireguard.reason),
         locked: node.is_locked(),
+        held_back: node.held_back().into_iter().map(Into::into).collect(),
         volume_plugins: node.worker().plugins().names(weft_worker::plugins::Kind::Volume),
         network_plugins: node.worker().plugins().names(weft_worker::plugins::Kind::Network),
         ..InfoResponse::default()

@@ -50,6 +50,7 @@ pub fn facts(node: Weak<Node>) -> BoxFuture<'static, Result<Facts, Status>> {
         let query = query(&node);
         let host = tokio::task::spawn_blocking(move || gather::host(&query));
         let mut daemon = gather::daemon(node.worker());
+        daemon.held_back = node.held_back();
         daemon.forks = services::forks(&node);
         daemon.pending.extend(node.waiting().list());
         daemon.pending.extend(absent(&node));

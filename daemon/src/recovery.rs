@@ -184,6 +184,14 @@ pub(super) async fn restore(
     let member = own.member(id, cluster.id, number, Role::Manager);
     keep_keys(node, DataKeys::new(cluster.spec.autolock, cluster.meta.version))?;
     let warnings = regained_access(&state);
+    let writer = state.node(id).map(|it| &it.description);
+    if writer.is_some_and(|it| it.from_0_2 || weft_model::schema::level_of(&it.engine_version) < 2)
+    {
+        let state_dir = &node.settings().state_dir;
+        let mut origin = crate::origin::Origin::read(state_dir).unwrap_or_default();
+        origin.cluster = Some(cluster.id);
+        origin.save(state_dir);
+    }
     create_manager(node, member, identity, listener, async |config| {
         Manager::restore(config, state).await
     })

@@ -32,7 +32,7 @@ const SYSTEMD: &str = "/run/systemd/system";
 const END_WITHIN: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(20);
 /// Files of the daemon in directories that may contain other files.
-const IN_STATE_DIR: [&str; 23] = [
+const IN_STATE_DIR: [&str; 24] = [
     "assignments",
     "assignments.changes",
     "assignments.changes.new",
@@ -52,6 +52,7 @@ const IN_STATE_DIR: [&str; 23] = [
     "member.json",
     "member.json.new",
     "member.new",
+    crate::origin::FILE,
     plugins::DIRECTORY,
     "raft",
     "volumes",

@@ -176,7 +176,8 @@ fn mirror(address: &str) -> Result<Uri, Error> {
             && uri.host().is_some_and(|host| !host.is_empty())
             && uri.query().is_none()
     };
-    address.parse().ok().filter(is_valid).ok_or_else(|| {
+    let scheme = if address.contains("://") { "" } else { "https://" };
+    format!("{scheme}{address}").parse().ok().filter(is_valid).ok_or_else(|| {
         Error::Settings(format!(
             "invalid registry-mirror {:?}: expected an address like https://mirror.example:5000",
             without_secrets(address, &[])

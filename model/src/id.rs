@@ -11,8 +11,8 @@ pub const SHORT: usize = 12;
 /// Number of characters of a task's ID in Swarm.
 const SWARM_DIGITS: usize = 25;
 
-/// Returns the ID under which Docker's clients know a task: the end of its own. They must not find
-/// the container by it, which has the whole ID.
+/// Returns the ID under which Docker's clients know a task: the end of its own. Its container has
+/// the whole ID, so that `docker inspect` can tell which of the two is meant.
 pub fn swarm_task_id(id: &str) -> &str {
     id.get(id.len().saturating_sub(SWARM_DIGITS)..).unwrap_or(id)
 }

@@ -13,6 +13,7 @@ pub mod differences;
 pub mod environment;
 pub mod fault;
 mod field;
+pub mod level;
 pub mod mask;
 pub mod network;
 pub mod node;

@@ -8,7 +8,7 @@
 mod backend;
 mod driver;
 mod gateway;
-mod guest;
+pub(crate) mod guest;
 mod manager;
 mod member;
 mod resolved;

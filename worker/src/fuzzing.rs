@@ -7,6 +7,7 @@ use weft_worker_runtime::LogRecord;
 
 use crate::host::netns::RouteOwner;
 
+pub use crate::attach::guest::dhcp_replies;
 pub use weft_worker_runtime::fuzzing::*;
 
 /// Parses the kernel's route tables for IPv4 and IPv6, and its memory information. Returns the

@@ -80,7 +80,7 @@ async fn create(client: &Client, args: &ServiceCreateArgs, context: &mut Context
     notices::hold(context);
     warn_of_unused(&spec, context)?;
     let image = pin::image_of(&spec);
-    let missing = pin::Missing::of(true, args.wait.detach);
+    let missing = pin::Missing::of(&spec, args.wait.detach);
     pin::resolve(client, &what, image, args.settings.pin, missing, context).await?.apply(&mut spec);
     unnamed_volumes::of_specs(client, std::slice::from_ref(&spec), context).await?;
     notices::release(context)?;
@@ -305,6 +305,7 @@ fn update_request(
         spec: Some(spec),
         force,
         refuse_if_stuck: false,
+        schema_level: weft_proto::convert::level::LEVEL,
         update_mask: Some(FieldMask { paths: paths.collect() }),
         request_id: request_id(),
     }
@@ -396,7 +397,9 @@ async fn pin_update(
     let (flags, mut pinned) = (args.changes.settings.pin, pin::Pinned::default());
     if let Some(image) = &args.changes.image {
         let what = what("service update", &args.service);
-        return pin::resolve(client, &what, image, flags, pin::Missing::Refuse, context).await;
+        let spec = get(client, "service update", &args.service).await?.spec.unwrap_or_default();
+        let missing = pin::Missing::of(&spec, args.wait.detach);
+        return pin::resolve(client, &what, image, flags, missing, context).await;
     }
     if flags.with_registry_auth {
         let spec = get(client, "service update", &args.service).await?.spec.unwrap_or_default();

@@ -46,3 +46,9 @@ use {
     filter::Rule,
     reply::Reply,
 };
+
+/// The readers of a request's target, for the fuzzer.
+#[doc(hidden)]
+pub mod fuzzing {
+    pub use crate::query::{Query, split_version, time};
+}

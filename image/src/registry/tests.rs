@@ -120,8 +120,9 @@ async fn proxy_that_wants_a_login_is_named() {
 #[test]
 fn mirror_must_be_a_url_without_login_and_query() {
     assert!(mirror("https://a.example:5000/").is_ok() && mirror("http://a.example/path").is_ok());
+    assert_eq!(mirror("a.example:5000").unwrap(), "https://a.example:5000");
     for wrong in
-        ["a.example", "https://a.example/?k=pw", "ftp://a.example", "https://u:pw@a.example", ""]
+        ["a example", "https://a.example/?k=pw", "ftp://a.example", "https://u:pw@a.example", ""]
     {
         let error = mirror(wrong).unwrap_err().to_string();
         assert!(!error.contains("pw"), "{error}");

@@ -110,6 +110,17 @@ pub fn first_network(
     network(state, cluster, cluster.spec.encrypt_overlays, subnet, ids)
 }
 
+/// Returns the network of [`first_network`] while nothing uses it, if `new` can take its place.
+pub fn replaced_by(state: &State, new: &NetworkSpec) -> Option<NetworkId> {
+    let cluster = state.cluster().filter(|it| new.ingress && !it.spec.manual_ingress)?;
+    let encrypted = new.encrypted().unwrap_or(cluster.spec.encrypt_overlays);
+    let present = state.ingress_networks().find(|it| it.encrypted == encrypted)?;
+    let is_ours = ["ingress", "ingress-encrypted"].contains(&present.spec.name.as_str())
+        && matches!(&present.spec.pools[..], [pool] if pool.subnet.is_none_or(|it| POOL.contains(&it)));
+    let is_used = state.publishing_services().any(|it| it.spec.needs_ingress());
+    (is_ours && !is_used).then_some(present.id)
+}
+
 /// Returns a subnet of [`POOL`], unless the nodes have routes into it.
 fn preferred_subnet(state: &State) -> Option<IpNet> {
     choose_subnet(&[POOL], PREFIX, &choose::in_use(state, &[])).ok()

@@ -7,6 +7,7 @@ use std::{
 
 use weft_model::{
     Command, Desired, Node, NodeId, Service, State, Task,
+    compatibility::Former,
     object::{NodeState, Slot},
     spec::{Availability, Mount},
 };
@@ -80,7 +81,10 @@ enum Worth {
 /// then those with the highest numbers.
 fn least_needed(state: &State, service: &Service, slots: &Slots, count: usize) -> BTreeSet<Slot> {
     // A leader of an earlier release would close the gaps between the numbers by new tasks.
-    if has_data_by_slot(service) || !state.supports(Task::HANDOVER_LEVEL) {
+    if has_data_by_slot(service)
+        || !state.supports(Task::HANDOVER_LEVEL)
+        || state.keeps(Former::Slots)
+    {
         return slots.keys().rev().take(count).copied().collect();
     }
     let (mut spread, by_number) = (Spread::new(service), has_identity_by_slot(service));

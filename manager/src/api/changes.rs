@@ -4,6 +4,7 @@
 use weft_model::spec::{Field, Invalid, NodeSpec, ServiceSpec};
 use weft_proto::{
     convert::{
+        level::{keep_newer, of_sender},
         mask::{given, merge, unset_newer_fields},
         node::{self, availability_of, role_of},
         route, service, value,
@@ -34,6 +35,9 @@ pub(super) fn service(
         (None, None) if request.force => current(),
         (None, None) => v1::ServiceSpec::default(),
     };
+    let paths = request.update_mask.as_ref().map_or(&[][..], |mask| &mask.paths);
+    let level = of_sender("UpdateServiceRequest", request, request.schema_level, paths);
+    keep_newer("ServiceSpec", &mut next, current, level);
     if next.mode.as_ref().is_none_or(|mode| mode.mode.is_none()) {
         next.mode = current().mode;
     }
@@ -77,7 +81,9 @@ pub(super) fn node(present: &NodeSpec, request: &UpdateNodeRequest) -> Result<No
     let (availability, role) = match (given(request.update_mask.as_ref()), &request.spec) {
         (Some(mask), new) => {
             let new = new.clone().unwrap_or_default();
-            let merged = merge("NodeSpec", &node::spec(present), &new, mask)?;
+            let mut merged = merge("NodeSpec", &node::spec(present), &new, mask)?;
+            let level = of_sender("UpdateNodeRequest", request, request.schema_level, &mask.paths);
+            keep_newer("NodeSpec", &mut merged, || node::spec(present), level);
             (next.labels, next.relay) = (merged.labels, merged.relay);
             next.down_after = value::span(Field::DownAfter, merged.down_after.as_ref())?
                 .filter(|time| !time.is_zero());

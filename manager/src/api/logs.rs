@@ -11,6 +11,7 @@ use tokio::{
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Extensions, Status};
+use weft_model::compatibility::Former;
 use weft_model::{ServiceId, State, Task, TaskId};
 use weft_proto::{
     convert::environment::shown_to,
@@ -122,13 +123,14 @@ async fn merge(
             break;
         }
         let is_job = service.is_some_and(|it| it.spec.mode.is_job() && it.spec.schedule.is_none());
+        let is_finite = logs.is_empty() && (is_job || state.keeps(Former::LogsEnd));
         let is_followed = service.is_some();
         drop(state);
         let changed = async {
             sleep_until(next_search).await;
             changes.changed().await
         };
-        let is_settling = is_job && logs.is_empty() && !known.is_empty();
+        let is_settling = is_finite && !known.is_empty();
         tokio::select! {
             Some(result) = logs.next() => {
                 last_end = Instant::now();

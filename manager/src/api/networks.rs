@@ -42,7 +42,18 @@ impl NetworkService for Api {
         let (own, specs) = (manager.clone(), vec![spec.clone()]);
         let decide = move |allocated: Arc<Allocated>| {
             let (manager, name, spec) = (own.clone(), name.clone(), spec.clone());
-            async move { manager.decide(name, |state, ids| create(state, &spec, ids, &allocated)).await }
+            async move {
+                if !spec.ingress {
+                    return manager
+                        .decide(name, |state, ids| create(state, &spec, ids, &allocated))
+                        .await;
+                }
+                let choice = |state: &State, ids: &mut dyn IdSource| {
+                    Ok((create_ingress(state, &spec, ids, &allocated)?, ()))
+                };
+                manager.core.decide_all(name, choice).await?;
+                Ok((spec.name, manager.view()))
+            }
         };
         let (id, state) = with_allocations(&manager, specs, decide).await?;
         let network = resolve::network(&state, &id)?;
@@ -117,6 +128,23 @@ pub(super) fn create(
         return allocated.command(spec, vni, || Ok((id, subnets()?)));
     }
     Ok(Command::CreateNetwork { id, spec: spec.clone(), vni, subnets: subnets()? })
+}
+
+/// Scripts for 0.2.0 create their own ingress network without removing the default one.
+fn create_ingress(
+    state: &State,
+    spec: &weft_model::spec::NetworkSpec,
+    ids: &mut dyn IdSource,
+    allocated: &Allocated,
+) -> Result<Vec<Command>, Status> {
+    let Some(id) = weft_manager_controller::ingress::replaced_by(state, spec) else {
+        return Ok(vec![create(state, spec, ids, allocated)?]);
+    };
+    let commands = vec![Command::RemoveNetwork { id }];
+    let mut proposal = weft_model::Proposal { request: None, now: state.now(), commands };
+    let (without, _) = state.attempt(&proposal).map_err(|error| refused(&error))?;
+    proposal.commands.push(create(&without, spec, ids, allocated)?);
+    Ok(proposal.commands)
 }
 
 /// Returns the name of a network in this state, or its ID if it is not there.

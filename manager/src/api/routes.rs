@@ -160,6 +160,7 @@ fn update(
     let routes = kept.map(route::spec).chain(added).collect();
     let request = v1::UpdateServiceRequest {
         spec: Some(v1::ServiceSpec { routes, ..Default::default() }),
+        schema_level: weft_proto::convert::level::LEVEL,
         update_mask: Some(FieldMask { paths: vec!["routes".to_owned()] }),
         ..Default::default()
     };

@@ -2,6 +2,7 @@
 
 mod deploy;
 mod obstacles;
+mod older;
 mod remove;
 
 use std::sync::Arc;

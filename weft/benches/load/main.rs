@@ -73,8 +73,13 @@ async fn create(client: &Client, spec: v1::ServiceSpec) -> Result<String> {
 
 async fn update(client: &Client, service: String, spec: v1::ServiceSpec) -> Result<()> {
     let update_mask = Some(weft_proto::well_known::FieldMask { paths: vec!["*".into()] });
-    let request =
-        v1::UpdateServiceRequest { service, update_mask, spec: Some(spec), ..Default::default() };
+    let request = v1::UpdateServiceRequest {
+        service,
+        update_mask,
+        schema_level: weft_proto::convert::level::LEVEL,
+        spec: Some(spec),
+        ..Default::default()
+    };
     client.services().update(request).await?;
     Ok(())
 }

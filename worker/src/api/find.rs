@@ -60,6 +60,9 @@ impl FindError {
     }
 }
 
+/// Length of a task's ID in the output of `docker service ps`.
+const TASK_DIGITS: usize = 12;
+
 /// Returns the index of the container. A full name or ID takes precedence over the name of a task,
 /// and that over a prefix of an ID.
 pub(super) fn find(text: &str, all: &[Candidate<'_>]) -> Result<usize, FindError> {
@@ -85,7 +88,12 @@ pub(super) fn find(text: &str, all: &[Candidate<'_>]) -> Result<usize, FindError
     if let Some(newest) = named.into_iter().max_by_key(|at| all[*at].created) {
         return Ok(newest);
     }
-    only(text, all, &places(&|one| one.id.starts_with(text)))
+    let mut found = places(&|one| one.id.starts_with(text));
+    // Shorter prefixes would take names such as `db` from the containers of other nodes.
+    if found.is_empty() && text.len() >= TASK_DIGITS {
+        found = places(&|one| !one.task.is_empty() && swarm_task_id(one.id).starts_with(text));
+    }
+    only(text, all, &found)
 }
 
 fn only(text: &str, all: &[Candidate<'_>], places: &[usize]) -> Result<usize, FindError> {

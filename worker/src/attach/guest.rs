@@ -89,14 +89,37 @@ fn register(socket: Socket) -> io::Result<UdpSocket> {
 async fn respond(socket: UdpSocket, lease: Lease, mtu: u32, responder: Responder) {
     let mut buffer = [0; 1500];
     loop {
-        // The decoder panics on some malformed options.
         if let Ok((length, from)) = socket.recv_from(&mut buffer).await
-            && let Ok(Some((reply, to))) =
-                catch_unwind(|| responder(&lease, mtu, &buffer[..length], from))
+            && let Some((reply, to)) = reply(responder, &lease, mtu, &buffer[..length], from)
             && let Err(error) = socket.send_to(&reply, to).await
         {
             tracing::debug!(machine = lease.name, %error, "failed to send a DHCP reply");
         }
         tokio::time::sleep(PAUSE).await;
     }
+}
+
+fn reply(
+    responder: Responder,
+    lease: &Lease,
+    mtu: u32,
+    packet: &[u8],
+    from: SocketAddr,
+) -> Option<(Vec<u8>, SocketAddr)> {
+    // The decoder panics on some malformed options.
+    catch_unwind(|| responder(lease, mtu, packet, from)).ok()?
+}
+
+/// Returns the replies of both servers to a packet, for the fuzzer.
+pub fn dhcp_replies(packet: &[u8], from: SocketAddr) -> [Option<(Vec<u8>, SocketAddr)>; 2] {
+    let server = Ipv4Addr::new(10, 0, 0, 1);
+    let lease = Lease {
+        name: "vm".into(),
+        domain: "net".into(),
+        ipv4: "10.0.0.2/24".parse().ok().zip(Some(server)),
+        ipv6: "fd00::2/64".parse().ok(),
+        server,
+        default_route: true,
+    };
+    [dhcp4::reply, dhcp6::reply].map(|responder| reply(responder, &lease, 1450, packet, from))
 }

@@ -33,13 +33,17 @@ impl Pinned {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Missing {
     Refuse,
-    /// For a new service that nobody waits for: its image may be on its way, and nothing is at stake.
+    /// The image may be on its way. A task that serves is stopped only when its successor has it.
     Warn,
 }
 
 impl Missing {
-    pub fn of(is_new: bool, detach: bool) -> Self {
-        if is_new && detach { Self::Warn } else { Self::Refuse }
+    /// Refuses only where the command would wait for a task that cannot start.
+    pub fn of(spec: &v1::ServiceSpec, detach: bool) -> Self {
+        let mode = spec.mode.as_ref().and_then(|it| it.mode.as_ref());
+        let is_idle =
+            matches!(mode, Some(v1::service_mode::Mode::Replicated(it)) if it.replicas == 0);
+        if detach || is_idle { Self::Warn } else { Self::Refuse }
     }
 }
 

@@ -45,6 +45,7 @@ pub async fn deploy(
     unnamed_volumes::of_specs(client, &request.services, context).await?;
     notices::release(context)?;
     (request.plan, request.request_id) = (flags.plan, request_id());
+    request.schema_level = weft_proto::convert::level::LEVEL;
     request.refuse_if_stuck = !flags.wait.detach;
     let answer = retry!(client, stacks.deploy(request.clone()));
     let refused = |status: tonic::Status| {
@@ -162,7 +163,7 @@ async fn pin_images(
             ResolveImage::Never => true,
         };
         let args = PinArgs { no_resolve_image, with_registry_auth: flags.with_registry_auth };
-        let missing = pin::Missing::of(old.is_none(), flags.wait.detach);
+        let missing = pin::Missing::of(spec, flags.wait.detach);
         let pinned = match pins.entry((image.clone(), no_resolve_image, missing)) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => {

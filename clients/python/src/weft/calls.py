@@ -13,6 +13,8 @@ from .channels import CLUSTER_WIDE, Channels
 
 FIRST_PAUSE = 0.05
 MAX_PAUSE = 1.0
+# The schema of this package: an update keeps the fields of later releases.
+SCHEMA_LEVEL = 3
 
 
 class Details(grpc.ClientCallDetails):
@@ -57,6 +59,9 @@ class Calls(
             # The caller may use its message for another call.
             request = copy.copy(request)
             request.request_id = uuid.uuid4().hex
+        if getattr(request, "schema_level", None) == 0:
+            request = copy.copy(request)
+            request.schema_level = SCHEMA_LEVEL
         deadline = None if details.timeout is None else time.monotonic() + details.timeout
         moves = details.method.startswith(CLUSTER_WIDE)
         retries = Retries(self._retry_for, len(self._channels) if moves else 1)

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 
 use jiff::Timestamp;
+use serde_json::{Value, to_value};
 use tonic::Code;
 use weft_docker_types::json::{
     Trunc,
@@ -12,6 +13,7 @@ use weft_docker_types::json::{
     process::signal_name,
 };
 use weft_operations::containers::{Selection, details};
+use weft_proto::compatibility::{Former, host_keeps};
 use weft_proto::v1;
 
 use super::sizes::Sizes;
@@ -83,8 +85,11 @@ pub async fn inspect(call: &Call, name: &str) -> Reply {
     }
     // In Docker, these are null unless they were set.
     let host = &mut shown.host_config;
-    host.init = host.init.filter(|_| container.spec.iter().any(|it| it.init || it.init_declined));
-    host.limits.pids_limit = host.limits.pids_limit.filter(|limit| *limit != 0);
+    if !host_keeps(Former::DockerValues) {
+        host.init =
+            host.init.filter(|_| container.spec.iter().any(|it| it.init || it.init_declined));
+        host.limits.pids_limit = host.limits.pids_limit.filter(|limit| *limit != 0);
+    }
     for (network, endpoint) in &mut shown.network_settings.networks.0 {
         if !matches!(network.as_str(), "bridge" | "host" | "none") {
             endpoint.aliases = aliases(&container, network);
@@ -98,6 +103,16 @@ pub async fn inspect(call: &Call, name: &str) -> Reply {
     }
     if let Some(sizes) = Sizes::if_asked(call).await? {
         shown.size = sizes.container(&shown.id, &shown.image);
+    }
+    // With the ID of a task, `docker exec` asks here for its container, and `docker inspect` for itself.
+    if weft_docker_types::json::task::swarm_task_id(&container.id).starts_with(name)
+        && !container.id.starts_with(name)
+        && let Ok(task) = super::tasks::details(call, &container.id).await
+        && let (Ok(Value::Object(mut both)), Ok(Value::Object(task))) =
+            (to_value(&shown), to_value(task))
+    {
+        both.extend(task);
+        return reply::json(both);
     }
     reply::json(shown)
 }

@@ -141,7 +141,8 @@ pub async fn update(call: &Call, name: &str) -> Reply {
             spec,
             force,
             update_mask,
-            refuse_if_stuck: false
+            refuse_if_stuck: false,
+            schema_level: weft_proto::convert::level::LEVEL
         })
     )
     .await?;

@@ -25,10 +25,14 @@ pub async fn get(call: &Call, name: &str) -> Result<v1::Task> {
 }
 
 pub async fn inspect(call: &Call, name: &str) -> Reply {
+    reply::json(details(call, name).await?)
+}
+
+pub(super) async fn details(call: &Call, name: &str) -> Result<Task> {
     let (task, networks) = (get(call, name).await?, services::networks(call).await?);
     // Tasks outlive their service while they stop.
     let service = services::get(call, &task.service_id).await.ok();
-    reply::json(Task::for_api(&task, service.as_ref(), &networks))
+    Ok(Task::for_api(&task, service.as_ref(), &networks))
 }
 
 /// Returns the tasks of the services and nodes that the filters name.

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, pin::pin, sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream};
 use tonic::{Code, Request, Status};
-use weft_model::{Node, object::NodeDescription};
+use weft_model::{Node, compatibility::Former, object::NodeDescription};
 use weft_proto::{
     convert::status::hinted,
     v1::{self, local_network_service_client::LocalNetworkServiceClient},
@@ -24,6 +24,9 @@ pub(in crate::api) async fn refuse_local_names(
     names: &[&str],
 ) -> Result<(), Status> {
     let state = manager.view();
+    if state.keeps(Former::NetworkNames) {
+        return Ok(());
+    }
     let mut new = names.to_vec();
     new.retain(|name| !state.networks().any(|it| it.spec.name.eq_ignore_ascii_case(name)));
     let Some(own) = state.node(manager.node()).filter(|_| !new.is_empty()) else { return Ok(()) };

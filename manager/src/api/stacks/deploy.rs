@@ -28,7 +28,7 @@ use weft_proto::{
     well_known::FieldMask,
 };
 
-use super::{Draft, change};
+use super::{Draft, change, older};
 use crate::{
     api::{
         by_hand,
@@ -61,7 +61,8 @@ impl Draft {
         }
         self.check_size()?;
         let before = self.state.clone();
-        self.services(&request.services, ids)?;
+        let (specs, mut adapted) = older::adapt(&before, request);
+        self.services(&specs, ids)?;
         self.refuse_second_writer(&before, &names)?;
         let mut terms = route_certificates::terms(&before);
         let mut firewalls = routes::firewalls(&before);
@@ -73,10 +74,24 @@ impl Draft {
                 change
                     .notices
                     .extend(weft_manager_controller::affinity::notices(&self.state, service));
+                change.notices.extend(adapted.remove(&change.name).into_iter().flatten());
                 let ports = &service.spec.ports;
                 change.notices.extend(convert::port::passed_firewalls(&self.state, ports));
                 change.notices.extend(terms.take_if(|_| route_certificates::are_ordered(service)));
                 change.notices.extend(firewalls.take_if(|_| !service.spec.routes.is_empty()));
+            }
+        }
+        // Otherwise a client that meant to remove a setting would only print "No changes".
+        for (name, notices) in adapted {
+            if let Some(service) = self.state.service_named(&name).filter(|_| !notices.is_empty()) {
+                let (id, note) =
+                    (service.id.to_string(), "no change; keeps newer settings".to_owned());
+                self.changes.push(v1::StackChange {
+                    id,
+                    note,
+                    notices,
+                    ..change(Update, "service", &name)
+                });
             }
         }
         self.remove(&request.prune, obsolete)?;
@@ -272,7 +287,12 @@ fn replacement(present: &Service, mut spec: v1::ServiceSpec) -> v1::UpdateServic
     // `*` alone would keep these settings when their keys are removed from the file.
     let paths = ["*", "named_ports", "prefer_near", "routes", "schedule"];
     let update_mask = Some(FieldMask { paths: paths.map(str::to_owned).into() });
-    v1::UpdateServiceRequest { spec: Some(spec), update_mask, ..Default::default() }
+    v1::UpdateServiceRequest {
+        spec: Some(spec),
+        update_mask,
+        schema_level: convert::level::LEVEL,
+        ..Default::default()
+    }
 }
 
 fn kind_of(secret: &v1::SecretSpec) -> &'static str {

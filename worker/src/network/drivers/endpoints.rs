@@ -14,6 +14,7 @@ use weft_overlay::{
     Mac, NetnsRef,
     kernel::moved::{self, Interface},
 };
+use weft_proto::compatibility::{Former, host_keeps};
 use weft_proto::v1;
 
 use super::records::{EndpointRecord, Stage, owner_of};
@@ -223,7 +224,7 @@ impl NetworkDrivers {
     /// Networks of 0.2.0 have no record. Their containers may rely on `ethN`.
     fn ifname_for(&self, record: &EndpointRecord, prefix: &str) -> Option<String> {
         let records = self.records();
-        records.network(record.network)?;
+        records.network(record.network).filter(|_| !host_keeps(Former::PluginInterfaces))?;
         records.choose_ifname(&record.owner, prefix)
     }
 

@@ -229,7 +229,10 @@ fn settings(container: &v1::Container) -> (Config, HostConfig) {
     };
     host.limits = Limits::new(container.limits.unwrap_or_default());
     if host.network_mode.is_empty() {
-        host.network_mode = container.networks.first().map_or("none", |it| &it.network_name).into();
+        // Terraform replaces a container whose mode is not the one that it was created with.
+        let given = run.and_then(|run| run.networks.first()).map(|it| &it.network);
+        let first = given.or(container.networks.first().map(|it| &it.network_name));
+        host.network_mode = first.map_or("none", String::as_str).into();
     }
     if run.is_none() {
         host.port_bindings = show::by_port(bindings(container));
