@@ -56,6 +56,8 @@ show() {
   local kind=${2%s.json}
   case $2 in
     cluster.json) on "$1" weft cluster inspect ;;
+    bindings.txt) on "$1" weft volume ls --cluster --format '{{.Name}} {{.Node}}' ;;
+    contexts.json) XDG_CONFIG_HOME=$output/config weft context inspect far viewer ;;
     containers.json) on "$1" sh -c 'weft ps -aq | xargs weft inspect' ;;
     *s.json) on "$1" sh -c "weft $kind ls -q | sort -u | xargs weft $kind inspect" ;;
     *-ls.txt) on "$1" weft "${2%-ls.txt}" ls ;;
@@ -86,6 +88,7 @@ ip link add switch up type bridge
 mount -t tmpfs none /srv
 image
 mkdir "$output/shown" "$output/restored"
+[ ! -e "$stored/contexts.json" ] || install -D -t "$output/config/weft" "$stored/contexts.json"
 boot 1
 boot 2
 eventually all_tasks_run
@@ -93,6 +96,15 @@ for name in db front; do eventually on 1 weft exec $name true; done
 for file in "$stored"/shown/*; do
   show 1 "${file##*/}" | sed 's|/var/lib/weft|STATE|' >"$output/shown/${file##*/}"
 done
+
+# The number of findings on `compatibility` for a host, and for its cluster: held_back HOST
+held_back() { { on "$1" weft doctor || :; } | grep -cE 'as in 0.2: (the host has routes|scaling down)' || :; }
+[[ $stored = */0.[12].0 ]] && is_old=1 || is_old=0
+[ "$(held_back 1)" = $((2 * is_old)) ] || { echo "error: the origin of the cluster is mistaken" && exit 1; }
+if [ -e "$stored/ledger.tar.zst" ]; then
+  on 1 weft volume restore -i "$stored/ledger.tar.zst" copy >&2
+  on 1 weft run --rm -v copy:/copy app:1 ls /copy | grep . >&2
+fi
 
 # Autolock encrypts what the release has stored in the clear.
 on 1 weft cluster update --autolock >&2
@@ -102,6 +114,7 @@ if [ -e "$stored/cluster.backup" ]; then
   for n in 1 2; do ip link set port$n down; done
   boot 3
   on 3 weft cluster restore --advertise-addr 10.99.0.3 "$stored/cluster.backup" >&2
+  [ "$(held_back 3)" = $is_old ] || { echo "error: the origin of the backup is mistaken" && exit 1; }
   for file in services.json secrets.json configs.json policies.txt stack-ls.txt; do
     show 3 $file >"$output/restored/$file"
   done

@@ -5,8 +5,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Interval between two checks of a condition.
+/// Shortest interval between two checks of a condition.
 const STEP: Duration = Duration::from_millis(40);
+
+/// Pauses between two checks. A check that starts programs gets a longer pause, so that waiting
+/// tests leave the processors to the daemons.
+fn pause(check: Duration) {
+    sleep((check * 2).clamp(STEP, STEP * 5));
+}
 
 /// Waits until `look` succeeds, and returns its result.
 ///
@@ -20,12 +26,13 @@ pub fn eventually<T>(
 ) -> T {
     let start = Instant::now();
     loop {
+        let began = Instant::now();
         match look() {
             Ok(found) => return found,
             Err(error) if start.elapsed() > timeout => {
                 panic!("timeout after {timeout:?}: {what}\nlast error: {error}")
             }
-            Err(_) => sleep(STEP),
+            Err(_) => pause(began.elapsed()),
         }
     }
 }

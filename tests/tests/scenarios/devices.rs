@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// Adds a device to `shop`, starts it on host `n`, and returns its IPv4 address.
-fn connect(lab: &Lab, n: usize, name: &str, flags: &str) -> String {
+pub fn connect(lab: &Lab, n: usize, name: &str, flags: &str) -> String {
     shell(lab, 1, &format!("weft device add --network shop {flags} -o {name}.conf {name}")).ok();
     lab.host(n).wg_quick(&lab.dir().join(format!("{name}.conf")));
     shell(lab, 1, &format!("weft device inspect -f '{{{{index .Addresses 0}}}}' {name}")).ok()
@@ -25,7 +25,7 @@ fn peer(lab: &Lab, n: usize, arguments: &str) -> Output {
 }
 
 #[track_caller]
-fn reaches(lab: &Lab, n: usize, name: &str) -> String {
+pub fn reaches(lab: &Lab, n: usize, name: &str) -> String {
     eventually(&format!("n{n} reaches {name}"), TIMEOUT * 2, || {
         peer(lab, n, &format!("tcp {name} 80")).text()
     })
@@ -44,13 +44,16 @@ fn listener(host: &Host) -> Output {
     host.sh("ss -Hlunp sport = :51818")
 }
 
-struct Connection(BufReader<TcpStream>);
+pub struct Connection(BufReader<TcpStream>);
 
 impl Connection {
-    fn open(host: &Host, name: &str) -> Self {
-        let address = lookup(host, name);
+    pub fn open(host: &Host, name: &str) -> Self {
+        Self::to(host, &lookup(host, name), 80)
+    }
+
+    pub fn to(host: &Host, address: &str, port: u16) -> Self {
         let stream =
-            inside(host.holder(), || TcpStream::connect((address, 80))).expect("it is allowed");
+            inside(host.holder(), || TcpStream::connect((address, port))).expect("it is allowed");
         stream.set_read_timeout(Some(TIMEOUT * 2)).expect("a socket");
         let mut connection = Self(BufReader::new(stream));
         connection.line().expect("a greeting");
@@ -64,7 +67,7 @@ impl Connection {
 
     /// Exchanges packets of full size.
     #[track_caller]
-    fn works(&mut self) {
+    pub fn works(&mut self) {
         let line = "x".repeat(40_000) + "\n";
         self.0.get_mut().write_all(line.as_bytes()).expect("it is open");
         assert_eq!(self.line().map(|echo| echo.len()), Ok(line.len()));

@@ -47,3 +47,21 @@ fn python_client_uses_the_api_by_reflection() {
     let far = [&tcp[..], &["--node", "n2", "run", "--rm", &image, "hostname", "-s"]].concat();
     assert_eq!(host.weft(&far).ok().len(), 12, "the output is not a short container ID");
 }
+
+#[test]
+fn line_of_the_manual_generates_a_client() {
+    let (root, dir) =
+        (concat!(env!("CARGO_MANIFEST_DIR"), "/.."), tempfile::tempdir().expect("a directory"));
+    let page = include_str!("../../../docs/reference/api.md");
+    let line = page.lines().find(|line| line.contains("grpc_tools.protoc")).expect("a command");
+    let script = format!(
+        "python() {{ {} \"$@\"; }}; ln -s {root}/proto; {line}
+         python -c 'from weft.v1 import api_pb2, api_pb2_grpc, types_pb2'
+         {line} proto/weft/v1/{{fault,schedule,service_actions}}.proto
+         python -c 'from weft.v1 import fault_pb2 as a, schedule_pb2 as b, service_actions_pb2 as c; \
+             a.FaultSpec, b.Schedule, c.RunServiceRequest'",
+        python("grpc_tools")
+    );
+    let mut bash = std::process::Command::new("bash");
+    weft_tests::Output::of(bash.args(["-ec", &script]).current_dir(&dir), &[&script]).ok();
+}

@@ -39,6 +39,11 @@ fn state_and_backup_of_0_2_0_are_shown_as_before() {
     open("0.2.0", 5);
 }
 
+#[test]
+fn state_and_backups_of_0_3_0_are_shown_as_before() {
+    open("0.3.0", 5);
+}
+
 /// Compares all recorded output of a release, and `restored` files after restoring its backup.
 fn open(release: &str, restored: usize) {
     let home = Path::new(env!("CARGO_MANIFEST_DIR")).join("stored");
@@ -77,7 +82,7 @@ fn files(dir: &Path) -> Vec<String> {
 fn read(dir: &Path, file: &str) -> Value {
     let text = fs::read_to_string(dir.join(file)).unwrap();
     let mut value = match file {
-        "data.txt" | "logs.txt" => return text.into(),
+        "bindings.txt" | "data.txt" | "logs.txt" => return text.into(),
         "names.txt" => {
             // The answers for IPv4 and IPv6 arrive in any order.
             let mut lines: Vec<&str> = text.lines().collect();

@@ -38,7 +38,13 @@ fn rolling_upgrade_from_0_2_0_interrupts_nothing() {
     upgrade("0.2.0", &["--constraint", "engine.labels.retired!=yes"]);
 }
 
-/// Upgrades a cluster of `release`. `newer` are flags of a service that this release lacks.
+#[test]
+#[ignore = "soak: builds the old release"]
+fn rolling_upgrade_from_0_3_0_interrupts_nothing() {
+    upgrade("0.3.0", &[]);
+}
+
+/// Upgrades a cluster of `release`. `newer` are flags of a service that this release lacks, if any.
 fn upgrade(release: &str, newer: &[&str]) {
     let old = program(release);
     let runs_old = format!("runs {release}");
@@ -102,6 +108,7 @@ fn upgrade(release: &str, newer: &[&str]) {
             assert!(list.lines().any(|line| line == name), "{name} was lost: {list}");
             lab.host(1).weft(&["network", "rm", name]).ok();
         }
+        crate::helpers::leaves_no_process_of(host, &old);
         load.assert_no_failure(&format!("upgrade of n{n}"));
         assert_eq!(tasks(), before, "after the upgrade of n{n}");
         assert_eq!(
@@ -113,6 +120,7 @@ fn upgrade(release: &str, newer: &[&str]) {
             client.eventually("the service responds", 10, |client| client.tcp("web", 80));
         }
         if *n != last
+            && !newer.is_empty()
             && lab.leader(1).is_ok_and(|leader| order[..order.len() - 1].contains(&leader))
         {
             let leads = lab.leader(1).expect("a leader");
@@ -130,8 +138,10 @@ fn upgrade(release: &str, newer: &[&str]) {
     joiner.runs(&old);
     joiner.start();
     let (token, manager) = (lab.token("worker"), format!("{}:2377", lab.host(1).ip()));
-    joiner
-        .weft(&["cluster", "join", "--token", &token, &manager])
-        .refused(1, &[&format!("runs Weft {release}"), "install"]);
+    let joined = joiner.weft(&["cluster", "join", "--token", &token, &manager]);
+    match newer {
+        [] => _ = joined.ok(),
+        _ => _ = joined.refused(1, &[&format!("runs Weft {release}"), "install"]),
+    }
     eventually("the service is listed", PATIENCE, || lab.host(1).cli("service ps web").text());
 }

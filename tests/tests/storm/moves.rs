@@ -57,10 +57,10 @@ fn moves_with_faults_lose_no_commit() {
 }
 
 #[test]
-#[ignore = "soak: 200 moves take most of an hour"]
+#[ignore = "soak: plays each pair of step and victim twice"]
 fn moves_with_every_fault_in_every_state_lose_no_commit() {
     let seed = setting(SEED).unwrap_or_else(|| rand::random::<u32>().into());
-    let count = setting(MOVES).unwrap_or(200) as usize;
+    let count = setting(MOVES).unwrap_or(64) as usize;
     println!("{SEED}={seed} {MOVES}={count}");
     let mut random = StdRng::seed_from_u64(seed);
     let round = || {

@@ -116,6 +116,7 @@ fn tasks_on_two_vms_ping_each_other_by_name() {
 }
 
 #[test]
+#[ignore = "soak: emulates machines"]
 fn macvlan_members_on_two_vms_reach_only_their_own_vlan() {
     let output = Script::new("macvlan-trunk", 2).run();
     for fact in [
@@ -216,6 +217,7 @@ fn encrypted_network_with_wireguard_in_the_kernel() {
 }
 
 #[test]
+#[ignore = "soak: emulates machines"]
 fn encrypted_network_with_kernel_and_userspace_wireguard() {
     let output = run_encrypted("wireguard-mixed");
     for vm in ["vm1", "vm2"] {

@@ -9,3 +9,5 @@ mod nodes;
 mod relays;
 mod scripts;
 mod servers;
+#[path = "../scenarios/tutorial/page.rs"]
+mod tutorial;

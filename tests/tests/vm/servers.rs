@@ -1,23 +1,39 @@
-//! The two commands of the README and an upgrade, against empty Debian machines with systemd.
+//! The README, the tutorial and routine work, on empty Debian machines with systemd.
 
-use std::{fs, time::Duration};
+use std::{
+    fs,
+    io::{Read as _, Write as _},
+    net::TcpStream,
+    thread,
+    time::Duration,
+};
 
-use weft_tests::{Laptop, eventually};
+use weft_tests::{Laptop, eventually, inside};
 
 use crate::lab::Lab;
 
-const NODES: [&str; 3] = ["a", "b", "c"];
+const NODES: [&str; 3] = ["n1", "n2", "n3"];
 const ADDRESSES: [&str; 3] = ["198.19.1.1", "198.19.1.2", "198.19.1.3"];
 const PATIENCE: Duration = Duration::from_secs(300);
+/// Hands eth0 from systemd-networkd to NetworkManager.
+const NETWORK_MANAGER: &str =
+    "eval $(grep -E '^(Address|Gateway)=' /etc/systemd/network/eth0.network)
+    systemctl mask --now systemd-networkd.socket systemd-networkd
+    nmcli connection add type ethernet ifname eth0 con-name lan ipv4.method manual \
+        ipv4.addresses $Address ipv4.gateway $Gateway ipv6.method link-local
+    nmcli connection up lan";
 
 /// Boots the machines, and connects their router to the network of the laptop and the authority.
 fn machines(outside: &weft_tests::Lab, laptop: &Laptop) -> Lab {
     // The only program named weft must be the uploaded one.
-    let keys = "vm: debian-13, bare: true, program: /bin/false, packages: [openssh-server, sudo]";
+    let keys = "vm: debian-13, bare: true, program: /bin/false, packages: [openssh-server, sudo, network-manager], \
+                files: {/etc/NetworkManager/conf.d/lab.conf: no-dhcp.conf}";
     let nodes = || NODES.into_iter().zip(ADDRESSES);
     let lines =
         nodes().map(|(name, address)| format!("  {name}: {{address: {address}, {keys}}}\n"));
-    let lab = Lab::new().up(&format!("nodes:\n{}", String::from_iter(lines)));
+    let lab = Lab::new();
+    lab.write("no-dhcp.conf", "[main]\nno-auto-default=*\ndns=none\n");
+    let lab = lab.up(&format!("nodes:\n{}", String::from_iter(lines)));
     let router = fs::read_to_string(lab.path("labs/lab/site1.pid")).expect("the lab has a router");
     let link = format!(
         "set -e; ip link add vms type veth peer name outside netns {router}
@@ -37,6 +53,11 @@ fn machines(outside: &weft_tests::Lab, laptop: &Laptop) -> Lab {
             systemctl start ssh; cat /etc/ssh/ssh_host_ed25519_key.pub"
         );
         let host_key = lab.sh(name, &prepare).ok();
+        lab.sh(
+            name,
+            if name == "n2" { NETWORK_MANAGER } else { "systemctl disable --now NetworkManager" },
+        )
+        .ok();
         laptop
             .sh(&format!(
                 "echo '{name} {host_key}' >>known_hosts; echo {address} {name} >>/etc/hosts"
@@ -58,7 +79,7 @@ fn two_commands_end_in_https() {
     let ca = laptop.prepare_shop(&outside, &ADDRESSES);
     let lab = machines(&outside, &laptop);
 
-    laptop.sh("weft cluster up root@a root@b me@c").prints(&["Debian 13", "All links work."]);
+    laptop.sh("weft cluster up root@n1 root@n2 me@n3").prints(&["Debian 13", "All links work."]);
     laptop.choose_authority(&ca);
     laptop.deploy_shop();
     eprintln!("the two commands have ended in HTTPS");
@@ -66,13 +87,78 @@ fn two_commands_end_in_https() {
     laptop
         .sh("echo '[ $1 = --version ] && echo weft 9.0.0' >bad; cp bin/weft next; echo >>next")
         .ok();
-    laptop.sh("weft cluster upgrade --from bad me@c").refused(1, &["former program again"]);
-    laptop.sh("weft cluster upgrade --from next me@c").prints(&["ready after"]);
-    lab.run(&["stop", "c"]).ok();
-    lab.run(&["start", "c"]).ok();
+    laptop.sh("weft cluster upgrade --from bad me@n3").refused(1, &["former program again"]);
+    laptop.sh("weft cluster upgrade --from next me@n3").prints(&["ready after"]);
+    lab.run(&["stop", "n3"]).ok();
+    lab.run(&["start", "n3"]).ok();
     let curl = format!(
         "curl -fsS -m 20 --resolve shop.example.com:443:{} https://shop.example.com",
         ADDRESSES[2]
     );
     eventually("the node serves after a reboot", PATIENCE, || laptop.sh(&curl).is("open"));
+}
+
+#[test]
+#[ignore = "soak: emulates machines"]
+fn tutorial_and_restarts_under_load_work_on_a_distribution() {
+    let outside = weft_tests::Lab::new("distribution", 0);
+    let laptop = outside.servers();
+    let ca = laptop.prepare_shop(&outside, &ADDRESSES);
+    let lab = machines(&outside, &laptop);
+    crate::tutorial::follow_all(&laptop, &ca);
+
+    let file = r#"{services: {web: {build: ., ports: ["8080:80"], deploy: {mode: global}}},
+        networks: {default: {driver_opts: {encrypted: ""}}}}"#;
+    laptop
+        .sh(&format!("cd shop; echo '{file}' >all.yml; weft stack deploy --build -c all.yml all"))
+        .ok();
+    lab.sh(
+        "n1",
+        "ip link show type wireguard | grep UP; test -e /sys/fs/cgroup/cgroup.controllers",
+    )
+    .ok();
+    let client = outside.outside_pid();
+    let request = |address: &str| {
+        let answer = inside(client, || {
+            let (mut stream, mut answer) = (TcpStream::connect((address, 8080))?, String::new());
+            stream.set_read_timeout(Some(weft_tests::TIMEOUT))?;
+            stream.write_all(b"GET / HTTP/1.0\r\n\r\n")?;
+            stream.read_to_string(&mut answer).map(|_| answer)
+        });
+        if answer.as_ref().is_ok_and(|it| it.contains("open")) {
+            Ok(())
+        } else {
+            Err(format!("{answer:?}"))
+        }
+    };
+    let settle = || {
+        eventually("each node serves", PATIENCE, || {
+            laptop.sh("weft service ls --format '{{.Replicas}}'").is("3/3")?;
+            ADDRESSES.repeat(6).into_iter().try_for_each(request)
+        });
+    };
+    let steps: [(&str, &(dyn Fn() -> String + Sync)); 3] = [
+        ("networkd", &|| {
+            lab.sh(
+                "n1",
+                "systemctl restart systemd-networkd; /lib/systemd/systemd-networkd-wait-online",
+            )
+            .ok()
+        }),
+        ("NetworkManager", &|| lab.sh("n2", "systemctl restart NetworkManager; nm-online").ok()),
+        ("a reboot", &|| lab.run(&["stop", "n3"]).ok() + &lab.run(&["start", "n3"]).ok()),
+    ];
+    settle();
+    for (name, step) in steps {
+        thread::scope(|scope| {
+            let step = scope.spawn(step);
+            while !step.is_finished() {
+                for address in &ADDRESSES[..2] {
+                    assert_eq!(request(address), Ok(()), "{address} during {name}");
+                }
+                thread::sleep(Duration::from_millis(200));
+            }
+        });
+        settle();
+    }
 }

@@ -12,6 +12,7 @@ mod image;
 mod kernel;
 mod lab;
 mod node;
+mod requests;
 mod schedule;
 pub mod state;
 mod volume;
@@ -33,6 +34,8 @@ pub const ALL: &[(&str, Target)] = &[
     ("wire_gateway", weft_wireguard::gateway::fuzzing::run),
     ("wire_stream", wire::stream),
     ("edge_request", |bytes| _ = weft_edge::fuzzing::client_sends(bytes)),
+    ("dhcp", requests::dhcp),
+    ("docker_request", requests::docker),
     ("image_layer", image::layer),
     ("image_archive", image::archive),
     ("image_recipe", image::recipe),

@@ -41,6 +41,7 @@ docker swarm update --dispatcher-heartbeat 5s --snapshot-interval 10000
 prints '\[]' docker info -f '{{.Warnings}}'
 
 prints 10.20.0.0/24 docker network inspect -f '{{(index .IPAM.Config 0).Subnet}}' ingress
+docker network create -d overlay --ingress --subnet 10.70.0.0/24 ingress
 gives 1 '*is already present*' docker network create -d overlay --ingress second
 prints '*ingress*' docker network rm ingress <<<y
 gives 1 '*no ingress network is present*' docker service create -d -p 80:80 "$IMAGE"

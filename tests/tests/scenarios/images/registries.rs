@@ -19,7 +19,7 @@ fn mirror_with_a_path_and_name_in_an_insecure_range_are_used() {
     let (state, run) =
         (host.state_dir().display().to_string(), host.run_dir().display().to_string());
     let wrong =
-        ["daemon", "--state-dir", &state, "--run-dir", &run, "--registry-mirror=mirror.test"];
+        ["daemon", "--state-dir", &state, "--run-dir", &run, "--registry-mirror=ftp://mirror.test"];
     host.weft(&wrong).refused(1, &["invalid registry-mirror", "https://mirror.example"]);
 
     host.start_with(
