@@ -47,8 +47,13 @@ lab-shell: root setup-lab build ## The same, then open a shell on the first mach
 test: root setup-lab ## Run the tests (as root; T=FILTER for some of them)
 	$(CARGO) nextest run --workspace $(T) </dev/null
 
-soak: root setup-lab setup-deb ## Run the long tests as well
+soak: root setup-lab ## Run the long tests (PART=NAME for one part, PART=list for the names, T=FILTER for single tests)
+ifdef T
+	@deploy/setup.sh deb
 	WEFT_SOAK=1 $(CARGO) nextest run --workspace --profile soak --cargo-profile soak --run-ignored all $(T) </dev/null
+else
+	@deploy/soak.sh $(PART)
+endif
 
 root:
 	@[ "$$(id -u)" = 0 ] || { echo "error: tests and labs create network namespaces and need root" >&2; exit 1; }
@@ -56,8 +61,9 @@ root:
 interop: setup-lab ## Test with docker-py, Traefik, Podman, Nomad, libvirt and a real Swarm (needs micromamba)
 	@deploy/interop.sh
 
-check: setup ## Check scripts (shellcheck, ruff, mypy), formatting, lints and the architecture
+check: setup ## Check scripts (shellcheck, ruff, mypy), licences, formatting, lints and the architecture
 	@deploy/lint.sh
+	@deploy/deny.sh licenses bans sources
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets -- -D warnings
 	$(CARGO) test -q --workspace --test architecture

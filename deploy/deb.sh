@@ -9,4 +9,5 @@ shift || true
 files=target/package
 rm -rf "$files"
 deploy/stage.sh "$program" "$files"
+deploy/notices.py >"$files/NOTICES"
 cargo deb --quiet --package weft --no-build --no-strip "$@"

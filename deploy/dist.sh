@@ -1,5 +1,5 @@
 #!/bin/bash
-# Writes static programs, their Debian packages and SHA256SUMS to target/dist.
+# Writes static programs, their Debian packages, NOTICES and SHA256SUMS to target/dist.
 #
 #   dist.sh [x86_64|aarch64]...    by default both, or on arm64 only that one
 set -euo pipefail
@@ -48,6 +48,7 @@ export NATIVE
 # A program of the other architecture may stay only if it is of the same source.
 cmp -s "$NATIVE" "$dist/weft-$own" || rm -rf $dist
 mkdir -p $dist
+deploy/notices.py >$dist/NOTICES
 for machine in x86_64 aarch64; do
   [ -n "${wanted[$machine]:-}" ] || continue
   target=$machine-unknown-linux-gnu program=$NATIVE

@@ -12,10 +12,10 @@ set -euo pipefail
 what=${1:-demo}
 
 # COMMAND:PACKAGE
-needs=(gcc:gcc make:make)
+needs=(gcc:gcc make:make python3:python3)
 [ "$what" = deb ] || needs+=(
   nft:nftables ip:iproute2 bridge:iproute2 busybox:busybox-static conntrack:conntrack
-  python3:python3 nsenter:util-linux setsid:util-linux docker-registry:docker-registry
+  nsenter:util-linux setsid:util-linux docker-registry:docker-registry
   umoci:umoci openssl:openssl
   faketime:faketime iptables:iptables ping:iputils-ping pgrep:procps wireguard-go:wireguard-go wg:wireguard-tools
 )
@@ -54,7 +54,24 @@ if [ ${#missing[@]} -gt 0 ]; then
   mapfile -t missing < <(printf '%s\n' "${missing[@]}" | sort -u)
   echo "installing: ${missing[*]}"
   "${root[@]}" apt-get update -qq
-  "${root[@]}" apt-get install -y -qq --no-install-recommends "${missing[@]}" </dev/null >/dev/null
+  # Tests start their own Docker, registry and Open vSwitch. With this policy no package starts a service.
+  policy=/usr/sbin/policy-rc.d
+  (
+    if [ ! -e $policy ]; then
+      trap '"${root[@]}" rm $policy' EXIT
+      printf '#!/bin/sh\nexit 101\n' | "${root[@]}" install /dev/stdin $policy
+    fi
+    "${root[@]}" apt-get install -y -qq --no-install-recommends "${missing[@]}" </dev/null >/dev/null
+  )
+  # Nor do the new servers start at the next boot.
+  for package in "${missing[@]}"; do
+    case $package in
+      docker.io) units=(docker.service docker.socket) ;;
+      containerd | docker-registry | openvswitch-switch) units=("$package.service") ;;
+      *) continue ;;
+    esac
+    [ ! -d /run/systemd/system ] || "${root[@]}" systemctl --quiet disable "${units[@]}"
+  done
   # apt removes a tool that conflicts with a new one, such as qemu-utils of backports.
   [ -n "${WEFT_SETUP_AGAIN:-}" ] || WEFT_SETUP_AGAIN=1 exec "$0" "$@"
 fi

@@ -1,0 +1,18 @@
+name: Dist
+on:
+  push:
+    tags: ["v*"]
+  workflow_dispatch:
+permissions:
+  contents: read
+jobs:
+  dist:
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup default 1.95.0 && rustup component add clippy rustfmt
+      - run: .ci/as-root make dist
+      - uses: actions/upload-artifact@v4
+        with:
+          name: dist
+          path: target/dist
