@@ -97,6 +97,9 @@ pub struct Supervisor {
     socket: PathBuf,
     cgroups: CgroupParents,
     process: Option<Process>,
+    /// While this is false, a process of another program is adopted as it is.
+    pub(crate) may_replace: bool,
+    awaits_replacement: bool,
     restarts: Backoff,
     next_start: Instant,
 }
@@ -109,6 +112,8 @@ impl Supervisor {
             socket: run_dir.join(kind.socket()),
             cgroups: CgroupParents::detect(run_dir),
             process: None,
+            may_replace: true,
+            awaits_replacement: false,
             restarts: RESTARTS,
             next_start: Instant::now(),
         }
@@ -131,12 +136,14 @@ impl Supervisor {
 
     /// Adopts, replaces or starts the process, unless it is running.
     pub(crate) async fn ensure(&mut self, arguments: &[OsString]) -> Result<(), HelperError> {
-        if self.is_running() {
+        if self.is_running() && !(self.awaits_replacement && self.may_replace) {
             return Ok(());
         }
         let Some(found) = self.find().await else { return self.start(arguments).await.map(drop) };
         let (name, pid) = (self.kind.name(), found.pid);
-        if process::runs_other_program(pid, &self.program) {
+        let is_other = process::runs_other_program(pid, &self.program);
+        self.awaits_replacement = is_other && !self.may_replace;
+        if is_other && self.may_replace {
             tracing::info!(pid, "replacing {name}, which runs another program");
             // A new edge takes the sockets from the old one, which finishes its connections.
             if self.kind != Kind::Edge {

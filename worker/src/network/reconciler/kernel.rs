@@ -126,6 +126,9 @@ impl HostKernel for LiveKernel {
         let tunnel = desired.tunnel.as_ref();
         let needed = desired.paths.is_some()
             || tunnel.is_some_and(|tunnel| tunnel.engine == WireguardBackend::Userspace);
+        // Until the managers know that this daemon is back, other nodes take half a second without
+        // packets for the end of the host, and reset its connections.
+        self.process.supervisor.may_replace = completeness == Completeness::Complete;
         if needed && let Err(error) = self.process.ensure().await {
             tracing::error!(%error, source = ?std::error::Error::source(&error), "failed to run the userspace WireGuard process");
         }
