@@ -102,7 +102,7 @@ held_back() { { on "$1" weft doctor || :; } | grep -cE 'as in 0.2: (the host has
 [[ $stored = */0.[12].0 ]] && is_old=1 || is_old=0
 [ "$(held_back 1)" = $((2 * is_old)) ] || { echo "error: the origin of the cluster is mistaken" && exit 1; }
 if [ -e "$stored/ledger.tar.zst" ]; then
-  on 1 weft volume restore -i "$stored/ledger.tar.zst" copy >&2
+  on 1 weft volume restore copy "$stored/ledger.tar.zst" >&2
   on 1 weft run --rm -v copy:/copy app:1 ls /copy | grep . >&2
 fi
 
@@ -114,7 +114,7 @@ if [ -e "$stored/cluster.backup" ]; then
   for n in 1 2; do ip link set port$n down; done
   boot 3
   on 3 weft cluster restore --advertise-addr 10.99.0.3 "$stored/cluster.backup" >&2
-  [ "$(held_back 3)" = $is_old ] || { echo "error: the origin of the backup is mistaken" && exit 1; }
+  [ "$(held_back 3)" = "$is_old" ] || { echo "error: the origin of the backup is mistaken" && exit 1; }
   for file in services.json secrets.json configs.json policies.txt stack-ls.txt; do
     show 3 $file >"$output/restored/$file"
   done

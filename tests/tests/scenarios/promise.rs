@@ -102,7 +102,9 @@ fn keys(path: &str, value: &Value, facts: &mut BTreeSet<String>) {
         }
         Value::Object(entries) => {
             for (key, value) in entries {
-                let is_id = key.len() >= 12 && key.bytes().all(|it| it.is_ascii_hexdigit());
+                // Which tasks run on other nodes, and so have this prefix, differs from run to run.
+                let id = key.trim_start_matches("ep-");
+                let is_id = id.len() >= 12 && id.bytes().all(|it| it.is_ascii_hexdigit());
                 keys(&format!("{path}.{}", if is_id { "*" } else { key }), value, facts);
             }
             "object"

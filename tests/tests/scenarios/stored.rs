@@ -57,10 +57,14 @@ fn open(release: &str, restored: usize) {
     lab.host(1).run(&argv).ok();
 
     let (shown, backup) = (lab.dir().join("shown"), lab.dir().join("restored"));
-    let mut lost = Vec::new();
+    let (mut lost, mut changing) = (Vec::new(), CHANGING.to_vec());
+    if release == "0.2.0" {
+        // The leader records in the cluster that it comes from this release.
+        changing.extend(["cluster.json/*/Version/Index", "cluster.json/*/UpdatedAt"]);
+    }
     for file in files(&recorded) {
         let (old, new) = (read(&recorded, &file), read(&shown, &file));
-        compare(&file, &old, &new, CHANGING, &mut lost);
+        compare(&file, &old, &new, &changing, &mut lost);
     }
     assert!(lost.is_empty(), "the state of {release} has changed:\n{}", lost.join("\n"));
 
