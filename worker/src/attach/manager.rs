@@ -71,6 +71,9 @@ impl AttachmentManager {
         context: &Arc<Context>,
         is_local: impl Fn(AttachmentId) -> bool + Send + Sync + 'static,
     ) -> Arc<Self> {
+        if let Some(routers) = backend.routers() {
+            store.place_routers(|id| routers.path(id));
+        }
         let (context, is_local) = (Arc::clone(context), Box::new(is_local));
         let (opening, errors, served, calls) = Default::default();
         Arc::new(Self { store, backend, context, opening, errors, served, calls, is_local })

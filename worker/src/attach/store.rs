@@ -106,6 +106,14 @@ impl AttachmentStore {
         self.intents.subscribe()
     }
 
+    /// Places the routers that are missing at `path`: after a reboot, the run directory may differ.
+    pub(super) fn place_routers(&self, path: impl Fn(AttachmentId) -> PathBuf) {
+        self.intents.send_modify(|all| {
+            let lost = all.values_mut().filter(|it| it.device.is_some() && !it.netns.exists());
+            lost.for_each(|it| it.netns = path(it.id));
+        });
+    }
+
     pub fn get(&self, id: AttachmentId) -> Option<Intent> {
         self.intents.borrow().get(&id).cloned()
     }
