@@ -93,6 +93,7 @@ boot 1
 boot 2
 eventually all_tasks_run
 for name in db front; do eventually on 1 weft exec $name true; done
+[ ! -e "$stored/shown/devices.json" ] || eventually on 1 sh -c 'weft device inspect laptop | grep \"ready\"'
 for file in "$stored"/shown/*; do
   show 1 "${file##*/}" | sed 's|/var/lib/weft|STATE|' >"$output/shown/${file##*/}"
 done

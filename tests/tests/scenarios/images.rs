@@ -200,7 +200,7 @@ fn service_pulls_its_image_on_each_node() {
     host.weft(&["service", "create", "--name", "web", "--mode", "global", &name]).ok();
     let missing = format!("{}/team/none:1", registry.address);
     let before = host.cli("service inspect web").json();
-    host.weft(&["service", "update", "-d", "--image", &missing, "web"])
+    host.weft(&["service", "update", "--image", &missing, "web"])
         .refused(1, &["not found in the registry or on any node", "--no-resolve-image"]);
     assert_eq!(host.cli("service inspect web").json(), before);
     host.weft(&["service", "create", "-d", "--name", "none", &missing]).ok();
@@ -208,6 +208,15 @@ fn service_pulls_its_image_on_each_node() {
         let list = host.cli("service ps --no-trunc none").text()?;
         if list.contains("team/none") && list.contains("not found") { Ok(()) } else { Err(list) }
     });
+
+    let serving = || Vec::from_iter(lab.hosts().map(|it| it.cli("ps -q").ok()));
+    let before = serving();
+    host.weft(&["service", "update", "-d", "--image", &missing, "web"]).ok();
+    eventually("the successor has no image", TIMEOUT, || {
+        let list = host.cli("service ps --no-trunc web").text()?;
+        if list.contains("not found") { Ok(()) } else { Err(list) }
+    });
+    assert_eq!(serving(), before);
 }
 
 #[test]

@@ -160,6 +160,13 @@ fn compare(path: &str, old: &Value, new: &Value, changing: &[&str], lost: &mut V
         return;
     }
     let pairs: Vec<(String, &Value, Option<&Value>)> = match (old, new) {
+        _ if old == new => return,
+        // A recording may have 0 for 0.0.
+        (Value::Number(old), Value::Number(new))
+            if new.is_f64() && old.as_f64() == new.as_f64() =>
+        {
+            return;
+        }
         (Value::Object(old), Value::Object(new)) => {
             old.iter().map(|(key, value)| (key.clone(), value, new.get(key))).collect()
         }
@@ -171,9 +178,10 @@ fn compare(path: &str, old: &Value, new: &Value, changing: &[&str], lost: &mut V
                 Some(own) => (own.to_owned(), value, new.iter().find(|it| name(it) == Some(own))),
                 None => (format!("{index}"), value, new.get(index)),
             };
-            old.iter().enumerate().map(pair).collect()
+            // Two plugins may have one name.
+            let is_kept = |value: &Value| name(value).is_some() && new.contains(value);
+            old.iter().enumerate().filter(|(_, value)| !is_kept(value)).map(pair).collect()
         }
-        _ if old == new => return,
         _ => return lost.push(format!("{path}: was {old}, is {new}")),
     };
     for (key, old, new) in pairs {
