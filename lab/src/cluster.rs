@@ -2,6 +2,7 @@
 
 use std::{
     io::{self, BufRead as _, BufReader, Write as _},
+    net::SocketAddr,
     path::Path,
     process::Stdio,
     time::Duration,
@@ -37,7 +38,8 @@ pub(crate) fn form(lab: &Lab) -> Result<Vec<String>> {
 
 fn init(lab: &Lab, founder: &Node<'_>) -> Result {
     let (plan, own) = (&lab.plan, founder.plan);
-    let mut flags = vec![format!("--advertise-addr={}:{}", own.address, own.port)];
+    let address = SocketAddr::new(plan.cluster_address(own, own), own.port);
+    let mut flags = vec![format!("--advertise-addr={address}")];
     if plan.site_of(own).nat.translates() && plan.members().any(|node| node.site != own.site) {
         flags.push(format!("--public-addr={}:{}", plan.public_address(own), own.port));
     }
@@ -53,8 +55,8 @@ fn join_all(lab: &Lab, founder: &Node<'_>, role: Role) -> Result {
     }
     let token = founder.weft(&["cluster", "join-token", "-q", role.name()])?;
     process::each(nodes, |node| {
-        let address = lab.plan.address_between(node.plan, founder.plan);
-        let manager = format!("{address}:{}", founder.plan.port);
+        let address = lab.plan.cluster_address(node.plan, founder.plan);
+        let manager = SocketAddr::new(address, founder.plan.port).to_string();
         node.weft(&["cluster", "join", "--token", &token, &manager]).map(drop)
     })
 }

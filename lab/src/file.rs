@@ -1,5 +1,6 @@
 //! Reads a lab file, and finds its mistakes before anything is created.
 
+mod cards;
 mod nodes;
 mod sites;
 #[cfg(test)]
@@ -78,8 +79,9 @@ pub fn read(options: &Options<'_>, warnings: &mut Vec<Diagnostic>) -> Result<Lab
     let nodes = nodes::read(&root, &mut sites, &mut unchecked)?;
     let own = ["advertise-addr", "public-addr", "listen-addr", "host", "node"];
     let cluster = flags(&root, "cluster", "cluster init", &own, &mut unchecked)?;
-    let mut plan = Plan { sites, nodes, cluster };
+    let mut plan = Plan { sites, nodes, cluster, cuts: Vec::new() };
     sites::check_subnets(&root, &plan.sites)?;
+    cards::read(&root, &mut plan)?;
     nodes::settle(&root, &mut plan)?;
     if let Some(key) = root.get("stacks").or(root.get("cluster"))
         && plan.founder().is_none()

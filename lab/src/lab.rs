@@ -47,7 +47,11 @@ impl Lab {
 
     /// Waits until no other command changes the lab, and keeps them waiting.
     pub fn locked(self) -> Result<Self> {
-        if self.directory.lock()? { Ok(self) } else { Err(missing(&self.name)) }
+        if !self.directory.lock()? {
+            return Err(missing(&self.name));
+        }
+        // The command that held the lock may have changed the plan.
+        Ok(Self { plan: Self::open(&self.name)?.plan, ..self })
     }
 
     pub fn directory(&self) -> &Directory {
@@ -92,10 +96,16 @@ impl Lab {
         self.ports(names)?.iter().try_for_each(|(network, port)| Ok(network.cut(port)?))
     }
 
-    /// Undoes [`Self::cut`] for these sites and nodes, or for all.
-    pub fn heal(&self, names: &[String]) -> Result {
+    /// Undoes [`Self::cut`] and [`Self::cut_between`] for these sites and nodes, or for all.
+    pub fn heal(&mut self, names: &[String]) -> Result {
+        let ports = self.ports(names)?;
+        self.plan
+            .cuts
+            .retain(|it| !(names.is_empty() || names.contains(&it.from) || names.contains(&it.to)));
+        self.apply_cuts()?;
+        self.save()?;
         if !names.is_empty() {
-            return self.ports(names)?.iter().try_for_each(|(it, port)| Ok(it.heal(port)?));
+            return ports.iter().try_for_each(|(it, port)| Ok(it.heal(port)?));
         }
         self.switch()?.network()?.heal_all()?;
         self.plan
@@ -119,18 +129,23 @@ impl Lab {
         names.iter().map(find).collect::<Result<Vec<_>>>()?.iter().try_for_each(Site::forget)
     }
 
-    /// Returns the bridge and the port of each site or node.
+    /// Returns the bridge and the port of each site, and of each card of a node.
     fn ports(&self, names: &[String]) -> Result<Vec<(Network, String)>> {
-        let port = |name: &String| {
+        let port = |name: &String| -> Result<Vec<(Network, String)>> {
             if let Some(site) = self.plan.sites.iter().find(|site| site.name == *name) {
-                return Ok((self.switch()?.network()?, site.layout().port));
+                return Ok(vec![(self.switch()?.network()?, site.layout().port)]);
             }
             let all = self.site_names().chain(self.node_names());
             let node = self.plan.nodes.iter().find(|node| node.name == *name);
             let node = node.ok_or_else(|| self.unknown("site or node", name, all))?;
-            Ok((self.site(self.plan.site_of(node))?.lan.network()?, node.link()))
+            node.cards().map(|(site, _)| Ok((self.lan(site)?.network()?, node.link()))).collect()
         };
-        names.iter().map(port).collect()
+        Ok(names.iter().map(port).collect::<Result<Vec<_>>>()?.into_iter().flatten().collect())
+    }
+
+    /// Returns the network of the site with this index.
+    pub(crate) fn lan(&self, site: usize) -> Result<Segment> {
+        Ok(self.site(&self.plan.sites[site])?.lan)
     }
 
     fn site_names(&self) -> impl Iterator<Item = &str> {

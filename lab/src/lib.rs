@@ -13,6 +13,7 @@
 
 mod cgroups;
 mod cluster;
+mod cuts;
 mod directory;
 mod error;
 pub mod file;

@@ -64,6 +64,11 @@ impl Nat {
         !matches!(self, Self::Open | Self::Firewall)
     }
 
+    /// Returns whether other sites see all nodes at one address.
+    pub(crate) fn shares_address(self) -> bool {
+        self.translates() && self != Self::OneToOne
+    }
+
     pub(crate) fn chains(self) -> &'static [Chain] {
         use Chain::{Closed, Mapped, NoUdp, OnlyHttps, RandomPorts, SamePorts, Stateful};
         match self {

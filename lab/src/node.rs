@@ -1,5 +1,6 @@
 //! One node of a lab: its start, its two ways to stop, and commands inside it.
 
+pub(crate) mod cards;
 mod machine;
 
 use std::{
@@ -21,7 +22,7 @@ use crate::{
     lab::Lab,
     mounts::Mount,
     namespaces::{Namespaces, Setup},
-    plan::NodePlan,
+    plan::{Ip, NodePlan},
     process::{self, wait_for},
     vm,
 };
@@ -137,11 +138,10 @@ impl Node<'_> {
         if let Some(vm) = &self.plan.vm {
             return self.boot(vm);
         }
-        let site = self.lab.site(self.lab.plan.site_of(self.plan))?;
         let setup = self.setup().about(self.dir.display())?;
         let host = self.cgroups.clone().create()?.child("host");
         let namespaces = Namespaces::keep(&self.lab.helper, host, &setup, &self.holder_file())?;
-        site.lan.connect(&self.plan.link(), namespaces.pid(), "eth0", self.plan.address)?;
+        self.connect(namespaces.pid())?;
         let mut daemon =
             namespaces.detached(&self.cgroups.child("daemon").create()?, &self.daemon());
         let earlier = fs::metadata(self.log()).map_or(0, |log| log.len());
@@ -168,8 +168,9 @@ impl Node<'_> {
     /// Ends all processes at once. Only the state directory stays.
     pub fn power_off(&self) -> Result {
         // Without the link, the kernel cannot tell the peers that their connections have ended.
-        let site = self.lab.site(self.lab.plan.site_of(self.plan))?;
-        site.lan.network()?.remove_link(&self.plan.link())?;
+        for (site, _) in self.plan.cards() {
+            self.lab.lan(site)?.network()?.remove_link(&self.plan.link())?;
+        }
         self.cgroups.remove()?;
         absent(fs::remove_dir_all(self.run_dir())).about(self.run_dir().display())
     }
@@ -287,7 +288,13 @@ impl Node<'_> {
     /// Returns the text of the node's /etc/hosts.
     fn hosts(&self) -> String {
         let plan = &self.lab.plan;
-        let line = |to: &NodePlan| format!("{} {}\n", plan.address_between(self.plan, to), to.name);
+        let line = |to: &NodePlan| match plan.ipv6_of(to) {
+            Some(v6) if [self.plan.ip, to.ip].contains(&Ip::V6) => format!("{v6} {}\n", to.name),
+            Some(v6) if self.plan.ip == Ip::Dual => {
+                format!("{} {1}\n{v6} {1}\n", to.address, to.name)
+            }
+            _ => format!("{} {}\n", plan.address_between(self.plan, to), to.name),
+        };
         let hosts = String::from_iter(plan.nodes.iter().map(line));
         format!("127.0.0.1 localhost\n::1 localhost\n{hosts}")
     }

@@ -1,13 +1,17 @@
 //! A lab with all choices made. It is saved in the lab's directory, so that later commands do not
 //! depend on the file.
 
-use std::{net::Ipv4Addr, ops::RangeInclusive, path::PathBuf};
+use std::{
+    net::{IpAddr, Ipv4Addr, Ipv6Addr},
+    ops::RangeInclusive,
+    path::PathBuf,
+};
 
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 use weft_overlay::kernel::fault::Effect;
 
-use crate::{nat::Nat, site::Layout, vm::Vm};
+use crate::{nat::Nat, segment::ipv6, site::Layout, vm::Vm};
 
 /// The switch's own address. Public addresses are from the range for benchmarks (RFC 2544).
 pub const SWITCH: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(198, 18, 0, 254), 24);
@@ -20,6 +24,25 @@ pub struct Plan {
     pub nodes: Vec<NodePlan>,
     /// Flags of `cluster init`.
     pub cluster: Vec<String>,
+    #[serde(default)]
+    pub cuts: Vec<Cut>,
+}
+
+/// One direction of a cut between two nodes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Cut {
+    pub from: String,
+    pub to: String,
+    pub only_udp: bool,
+}
+
+/// The IP versions of a node's first card.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Ip {
+    #[default]
+    V4,
+    Dual,
+    V6,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -43,7 +66,13 @@ pub struct NodePlan {
     /// Index into [`Plan::sites`].
     pub site: usize,
     pub role: Role,
+    /// With [`Ip::V6`] it is reserved, but not used.
     pub address: Ipv4Addr,
+    #[serde(default)]
+    pub ip: Ip,
+    pub mtu: Option<u32>,
+    /// The site and the address of the second card.
+    pub second: Option<(usize, Ipv4Addr)>,
     /// The cluster port.
     pub port: u16,
     /// `None` for the program that creates the lab.
@@ -75,6 +104,24 @@ impl Role {
 }
 
 impl Plan {
+    pub fn ipv6_of(&self, node: &NodePlan) -> Option<Ipv6Addr> {
+        (node.ip != Ip::V4).then(|| ipv6(self.site_of(node).number, node.number))
+    }
+
+    /// Returns the address at which `from` calls `to` in the cluster.
+    pub(crate) fn cluster_address(&self, from: &NodePlan, to: &NodePlan) -> IpAddr {
+        let v6 = self.ipv6_of(to).filter(|_| self.members().any(|it| it.ip == Ip::V6));
+        v6.map_or(IpAddr::V4(self.address_between(from, to)), IpAddr::V6)
+    }
+
+    /// Returns whether a new card in a site can have this address.
+    pub(crate) fn is_free(&self, site: usize, address: Ipv4Addr) -> bool {
+        let own = &self.sites[site];
+        own.subnet.network() < address
+            && address < own.gateway().addr()
+            && !self.nodes.iter().flat_map(|node| node.cards()).any(|it| it == (site, address))
+    }
+
     pub fn site_of(&self, node: &NodePlan) -> &SitePlan {
         &self.sites[node.site]
     }
@@ -134,6 +181,11 @@ impl SitePlan {
 impl NodePlan {
     pub fn has_daemon(&self) -> bool {
         self.vm.as_ref().is_none_or(|vm| vm.has_daemon)
+    }
+
+    /// Returns the site and the IPv4 address of each card.
+    pub(crate) fn cards(&self) -> impl Iterator<Item = (usize, Ipv4Addr)> {
+        [(self.site, self.address)].into_iter().chain(self.second)
     }
 
     /// Returns the name of the node's port at the bridge of its site.

@@ -2,10 +2,14 @@
 
 use std::net::Ipv4Addr;
 
-use ipnet::Ipv4Net;
+use ipnet::{IpNet, Ipv4Net};
 use weft_overlay::Protocol;
 
-use crate::{error::Result, nat::Nat, segment::Segment};
+use crate::{
+    error::Result,
+    nat::Nat,
+    segment::{Segment, add_ipv6, ipv6},
+};
 
 /// The network between the two routers of double NAT (RFC 6598).
 pub(crate) const CARRIER: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(100, 64, 0, 1), 24);
@@ -69,6 +73,14 @@ impl Site {
             self.announce(gateway.trunc())?;
         }
         Ok(self)
+    }
+
+    /// Routes the IPv6 subnet with this number to the site. For [`Nat::Open`].
+    pub(crate) fn route6(&self, number: u8) -> Result {
+        self.lan.route6(number)?;
+        add_ipv6(&mut self.lan.network()?, UPLINK, 0, number)?;
+        let subnet = IpNet::new_assert(ipv6(number, 0).into(), 64);
+        Ok(self.switch.network()?.set_route(subnet, ipv6(0, number).into())?)
     }
 
     /// Gives a private address a public one, in place of the one that it had. For 1:1 NAT.

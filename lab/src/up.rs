@@ -2,8 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use weft_overlay::Protocol;
-
 use crate::{
     cluster,
     directory::Directory,
@@ -13,8 +11,8 @@ use crate::{
     images,
     lab::Lab,
     line,
-    nat::{Nat, cluster_ports},
-    plan::{Plan, SitePlan},
+    node::cards::map_nodes,
+    plan::{Ip, Plan, SitePlan},
     process::{self, Helper},
     segment::Segment,
     site::Site,
@@ -83,6 +81,9 @@ fn build(lab: &Lab, file: &LabFile) -> Result<Vec<String>> {
     lab.cgroups.clone().create()?;
     let switch = lab.create_switch()?;
     switch.route()?;
+    if lab.plan.nodes.iter().any(|node| node.ip != Ip::V4) {
+        switch.route6(0)?;
+    }
     process::each(&lab.plan.sites, |site| create_site(lab, switch, site))?;
     process::each(lab.nodes(), |node| {
         node.set_program(node.plan.program.as_deref().unwrap_or(lab.helper.path()))?;
@@ -102,14 +103,8 @@ fn create_site(lab: &Lab, switch: Segment, plan: &SitePlan) -> Result {
     if !plan.link.is_none() {
         line::start(&lab.router(&site.layout.port)?, &plan.link)?;
     }
-    let mut nodes = lab.plan.nodes.iter().filter(|node| lab.plan.site_of(node).name == plan.name);
-    if plan.nat == Nat::OneToOne {
-        nodes.try_for_each(|node| site.map(node.address, lab.plan.public_address(node)))?;
-    } else if let (Nat::Forwarded, Some(first)) = (plan.nat, nodes.next()) {
-        let more = plan.forward.iter().cloned().flatten();
-        let mut ports = cluster_ports(first.port);
-        ports.extend(more.flat_map(|port| [(Protocol::Tcp, port), (Protocol::Udp, port)]));
-        site.forward(&ports, first.address)?;
+    if lab.plan.nodes.iter().any(|it| it.ip != Ip::V4 && lab.plan.site_of(it).name == plan.name) {
+        site.route6(plan.number)?;
     }
-    Ok(())
+    map_nodes(lab, &site, plan)
 }

@@ -50,8 +50,19 @@ pub fn run(args: &LabArgs) -> Result {
             let error = command.map_err(own_failure)?.exec();
             Err(own_failure(CliError::io("lab exec", error)))
         }
-        LabCommand::Cut { names } => change()?.cut(names).map_err(failed),
-        LabCommand::Heal { names } => heal(&change()?, names),
+        LabCommand::Cut { between: false, names, .. } => change()?.cut(names).map_err(failed),
+        LabCommand::Cut { between: true, one_way, udp, names } => match &names[..] {
+            [from, to] if from != to => {
+                change()?.cut_between(from, to, *one_way, *udp).map_err(failed)
+            }
+            _ => Err(CliError::usage("--between", "it takes two different nodes")
+                .or_hint("weft lab cut --between n1 n2")),
+        },
+        LabCommand::Readdress { node, address } => {
+            let address = change()?.readdress(node, *address).map_err(failed)?;
+            Ok(writeln!(io::stdout(), "{address}")?)
+        }
+        LabCommand::Heal { names } => heal(&mut change()?, names),
         LabCommand::Forget { sites } => change()?.forget(sites).map_err(failed),
         LabCommand::Stop { power: true, nodes } => {
             change()?.each(nodes, |node| node.power_off()).map_err(failed)
@@ -187,7 +198,7 @@ fn check_origin(name: &str, path: &Path, hint: &str) -> Result {
     }
 }
 
-fn heal(lab: &Lab, names: &[String]) -> Result {
+fn heal(lab: &mut Lab, names: &[String]) -> Result {
     lab.heal(names).map_err(failed)?;
     for node in lab.plan.nodes.iter().filter(|it| names.contains(&it.name) && lab.is_cut(it)) {
         let site = &lab.plan.site_of(node).name;

@@ -1,6 +1,6 @@
 //! `weft lab ...`
 
-use std::{ffi::OsString, path::PathBuf};
+use std::{ffi::OsString, net::Ipv4Addr, path::PathBuf};
 
 use clap::{Args, Subcommand};
 
@@ -49,8 +49,17 @@ pub enum LabCommand {
         #[arg(required = true, trailing_var_arg = true)]
         command: Vec<OsString>,
     },
-    /// Drop all packets from and to sites or nodes
+    /// Drop all packets from and to sites or nodes, or those between two nodes
     Cut {
+        /// Drop only the packets between the two given nodes
+        #[arg(long)]
+        between: bool,
+        /// With --between, drop only those from the first node to the second
+        #[arg(long, requires = "between")]
+        one_way: bool,
+        /// With --between, drop only UDP
+        #[arg(long, requires = "between")]
+        udp: bool,
         #[arg(required = true, value_name = "SITE|NODE")]
         names: Vec<String>,
     },
@@ -64,6 +73,12 @@ pub enum LabCommand {
     Forget {
         #[arg(required = true, value_name = "SITE")]
         sites: Vec<String>,
+    },
+    /// Give a node another IPv4 address, as a new DHCP lease does
+    Readdress {
+        node: String,
+        /// Address in the subnet of the node's site [default: the first free one]
+        address: Option<Ipv4Addr>,
     },
     /// Shut nodes down
     Stop {

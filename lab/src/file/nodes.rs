@@ -15,11 +15,12 @@ use weft_docker_types::values;
 use super::{FLAGS, Unchecked, flags, in_order, sites, value, vm};
 use crate::{
     nat::Nat,
-    plan::{NodePlan, Plan, Role, SitePlan},
+    plan::{Ip, NodePlan, Plan, Role, SitePlan},
 };
 
 pub(super) const NODE: Shape = Object(&[
-    ("site address", Text),
+    ("site address mtu second_card", Text),
+    ("ip", Choice("v4 dual v6")),
     ("role", Choice("manager worker none")),
     ("program", File),
     ("labels", PAIRS),
@@ -69,6 +70,13 @@ pub(super) fn read(
             site,
             role: role(node),
             address: address(node, &sites[site], &nodes, site, &entries)?,
+            ip: match node.text_of("ip") {
+                "dual" => Ip::Dual,
+                "v6" => Ip::V6,
+                _ => Ip::V4,
+            },
+            mtu: None,
+            second: None,
             port: listen.map_or(CLUSTER_PORT, |listen: SocketAddr| listen.port()),
             program: node.get("program").map(|path| path.text().into()),
             labels: labels(node)?,

@@ -92,7 +92,7 @@ fn nat(text: &str) -> std::result::Result<Nat, String> {
 
 fn subnet(text: &str) -> std::result::Result<Ipv4Net, String> {
     let ipnet::IpNet::V4(net) = values::subnet(text)? else {
-        return Err("the sites of a lab have only IPv4".to_owned());
+        return Err("this key takes only IPv4; a node gets IPv6 with `ip: dual`".to_owned());
     };
     if !PREFIXES.contains(&net.prefix_len()) {
         return Err(format!(

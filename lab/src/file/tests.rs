@@ -1,6 +1,6 @@
 //! Lab files, good and bad.
 
-use std::{collections::BTreeMap, io, time::Duration};
+use std::{collections::BTreeMap, io, net::Ipv4Addr, time::Duration};
 
 use super::*;
 use crate::{Nat, plan::Role};
@@ -66,6 +66,18 @@ stacks: {web: src/../Cargo.toml}",
 }
 
 #[test]
+fn cards_get_their_addresses() {
+    let text = "sites: {a: {}, b: {}}
+nodes:
+  n1: {site: a, ip: dual, mtu: 1400, second_card: b}
+  n2: {site: b, ip: v6}";
+    let plan = parse(text).unwrap().plan;
+    let (n1, n2) = (&plan.nodes[0], &plan.nodes[1]);
+    assert_eq!((n1.mtu, n1.second), (Some(1400), Some((1, Ipv4Addr::new(198, 19, 2, 2)))));
+    assert_eq!(plan.cluster_address(n2, n1).to_string(), "2001:2:0:1::1");
+}
+
+#[test]
 fn nodes_need_no_keys() {
     let plan = parse("nodes:\n  n1:\n  n2:\n").unwrap().plan;
     assert_eq!(Vec::from_iter(plan.nodes.iter().map(|it| it.role)), [Role::Manager, Role::Worker]);
@@ -96,6 +108,14 @@ fn mistakes_have_their_line_and_a_hint() {
         (site("nat: forwarded, forward: [9-1]"), "8000-8010"),
         (site("internet: true"), "no route outside"),
         (node("site: moon"), "no such site: moon"),
+        (node("mtu: 9000"), "576 to 1500"),
+        (node("ip: dual, mtu: 1000"), "1280 to 1500"),
+        (node("ip: v6"), "n1 of the cluster has no IPv6"),
+        (node("ip: v6, address: 198.19.1.9"), "has no IPv4"),
+        (node("vm: debian-13, mtu: 1400"), "a VM has one card"),
+        (node("second_card: moon"), "no such site: moon"),
+        (node("second_card: default"), "overlaps"),
+        (node("site: a, ip: dual") + "\nsites: {a: {nat: home}}", "behind `nat: home`"),
         (node("role: boss"), "one of manager, worker, none"),
         (node("address: 10.0.0.1"), "198.19.1.0/24"),
         (node("address: 198.19.1.254"), "the router has"),

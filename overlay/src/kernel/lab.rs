@@ -82,6 +82,10 @@ impl Network {
         self.change(LinkUnspec::new_with_name(name).up().build())
     }
 
+    pub fn set_mtu(&mut self, name: &str, mtu: u32) -> Result<(), KernelError> {
+        self.change(LinkUnspec::new_with_name(name).mtu(mtu).build())
+    }
+
     /// Makes a link a port of a bridge.
     pub fn plug(&mut self, port: &str, bridge: &str) -> Result<(), KernelError> {
         let index = link::find(&mut self.socket, bridge)?;
@@ -106,6 +110,15 @@ impl Network {
     pub fn add_address(&mut self, name: &str, net: IpNet) -> Result<(), KernelError> {
         let index = link::find(&mut self.socket, name)?;
         self.send("adding an address", address::request(&Verb::Add, index, net))
+    }
+
+    /// Removes an address, if the link has it.
+    pub fn remove_address(&mut self, name: &str, net: IpNet) -> Result<(), KernelError> {
+        let index = link::find(&mut self.socket, name)?;
+        match self.send("removing an address", address::request(&Verb::Remove, index, net)) {
+            Err(KernelError::Refused { errno: libc::EADDRNOTAVAIL, .. }) => Ok(()),
+            other => other,
+        }
     }
 
     /// Adds or replaces a route.

@@ -197,6 +197,56 @@ stacks: {shop: shop.yml}",
     user.weft(&format!("lab ls --name {name}")).refused(1, &["not up"]);
 }
 
+#[test]
+fn paths_are_cut_and_addresses_change() {
+    let user = User::new(
+        "sites: {x: {}, y: {}, z: {nat: one-to-one}}
+nodes:
+  a: {role: none, site: x, ip: dual, mtu: 1400}
+  b: {role: none, site: y, ip: v6, second_card: z}
+  c: {role: none, site: z}",
+    );
+    user.weft("lab up").ok();
+    let ping = |from: &str, to: &str| user.on(from, &format!("ping -c1 -W1 {to}")).text();
+    let reaches = |from: &str, to: &str| {
+        eventually(&format!("{from} reaches {to}"), TIMEOUT, || ping(from, to));
+    };
+    assert_eq!(user.on("a", "cat /sys/class/net/eth0/mtu").ok(), "1400");
+    reaches("a", "b");
+    reaches("a", "c");
+
+    let count =
+        |node: &str, name: &str| user.on(node, &format!("grep -w {name} /proc/net/snmp6")).ok();
+    let udp = || user.on("a", "traceroute6 -n -f9 -m9 -q1 -w2 b");
+    let before = count("b", "Udp6NoPorts");
+    user.weft("lab cut --between --udp a b").ok();
+    udp();
+    reaches("a", "b");
+    assert_eq!(count("b", "Udp6NoPorts"), before);
+    user.weft("lab heal b").ok();
+    user.weft("lab cut --between --one-way b a").ok();
+    eventually("UDP arrives in the other direction", TIMEOUT, || {
+        udp();
+        let now = count("b", "Udp6NoPorts");
+        if now == before { Err(now) } else { Ok(()) }
+    });
+    assert!(ping("b", "a").is_err());
+
+    user.weft("lab cut --between a a").refused(2, &["two different nodes"]);
+    user.weft("lab readdress c 192.168.3.2").refused(1, &["not a free address"]);
+    user.weft("lab cut --between a c").ok();
+    assert_eq!(user.weft("lab readdress a").ok(), "198.19.1.2");
+    user.weft("lab readdress c 192.168.3.9").ok();
+    reaches("b", "192.168.3.9");
+    assert!(ping("c", "a").is_err(), "the cut follows the addresses");
+    user.weft("lab heal").ok();
+    reaches("c", "a");
+    reaches("a", "c");
+    user.weft("lab stop --power b c").ok();
+    user.weft("lab start b c").ok();
+    reaches("b", "192.168.3.9");
+}
+
 fn not_empty(text: String) -> Result<String, String> {
     if text.is_empty() { Err("nothing".to_owned()) } else { Ok(text) }
 }

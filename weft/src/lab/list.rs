@@ -7,7 +7,7 @@ use weft_cli::{
     output::list::{self, Style},
 };
 use weft_docker_types::row::{Columns, Row};
-use weft_lab::{Directory, Lab, Node};
+use weft_lab::{Directory, Lab, Node, plan::Ip};
 
 use super::failed;
 
@@ -22,7 +22,13 @@ const COLUMNS: Columns = Columns {
         ("Address", "ADDRESS"),
         ("PublicAddress", "PUBLIC ADDRESS"),
     ],
-    more: &[("Host", "HOST"), ("Log", "LOG"), ("Cut", "CUT")],
+    more: &[
+        ("Host", "HOST"),
+        ("Log", "LOG"),
+        ("Cut", "CUT"),
+        ("IPv6Address", "IPV6 ADDRESS"),
+        ("SecondAddress", "SECOND ADDRESS"),
+    ],
     id: "Name",
 };
 
@@ -38,6 +44,8 @@ pub(super) fn print(labs: &[Lab], quiet: bool, format: Option<&str>) -> Result {
 
 fn row(lab: &Lab, node: &Node<'_>) -> Row {
     let (site, state, is_cut) = (lab.plan.site_of(node.plan), node.state(), lab.is_cut(node.plan));
+    let v6 = lab.plan.ipv6_of(node.plan).map(|it| it.to_string()).unwrap_or_default();
+    let shown = |v4: String| if node.plan.ip == Ip::V6 { v6.clone() } else { v4 };
     let mut row = Row::new([
         ("Lab", lab.name.clone()),
         ("Name", node.plan.name.clone()),
@@ -45,8 +53,10 @@ fn row(lab: &Lab, node: &Node<'_>) -> Row {
         ("NAT", site.nat.name().to_owned()),
         ("Role", node.plan.role.name().to_owned()),
         ("State", state.name().to_owned()),
-        ("Address", node.plan.address.to_string()),
-        ("PublicAddress", lab.plan.public_address(node.plan).to_string()),
+        ("Address", shown(node.plan.address.to_string())),
+        ("PublicAddress", shown(lab.plan.public_address(node.plan).to_string())),
+        ("IPv6Address", v6.clone()),
+        ("SecondAddress", node.plan.second.map(|(_, it)| it.to_string()).unwrap_or_default()),
         ("Host", node.uri()),
         ("Log", node.log().display().to_string()),
     ]);

@@ -1,6 +1,6 @@
 //! The tables of a lab: `site.nft` in routers, and `switch.nft` at bridges with a cut port.
 
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use super::Network;
 use crate::dataplane::Protocol;
@@ -24,6 +24,9 @@ const OUTWARD: Set = Set(NFPROTO_IPV4, "outward");
 const PORTS: Set = Set(NFPROTO_IPV4, "ports");
 const DEAD: Set = Set(NFPROTO_BRIDGE, "dead");
 const ONE_WAY: Set = Set(NFPROTO_BRIDGE, "oneway");
+/// The sets of cut paths, with whether each is for IPv6, and whether only for UDP.
+const PATHS: [(&str, bool, bool); 4] =
+    [("all4", false, false), ("udp4", false, true), ("all6", true, false), ("udp6", true, true)];
 
 /// One trait of a router whose links are called `lan` and `uplink`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,6 +92,11 @@ impl Network {
         chunks.try_for_each(|ports| transaction::send(&mut socket, ports.iter().map(add).collect()))
     }
 
+    /// Undoes every [`Self::map`] and [`Self::forward`].
+    pub fn unmap_all(&self) -> Result<(), KernelError> {
+        self.undo([INWARD, OUTWARD, PORTS].map(|set| set.message(NFT_MSG_DELSETELEM, 0)).into())
+    }
+
     /// Removes all entries of connection tracking, and with them all translations.
     pub fn forget_connections(&self) -> Result<(), KernelError> {
         let kind = NFNL_SUBSYS_CTNETLINK << 8 | IPCTNL_MSG_CT_DELETE;
@@ -104,6 +112,34 @@ impl Network {
     /// Drops the frames from one port of a bridge to another.
     pub fn cut_one_way(&self, from: &str, to: &str) -> Result<(), KernelError> {
         self.change_switch(vec![ONE_WAY.add(&names(&[from, to]), &[])])
+    }
+
+    /// Replaces the cut paths of a bridge. Each has a source, a destination, and whether only UDP is
+    /// dropped. Addresses of different families are no path.
+    pub fn set_cut_paths(&self, paths: &[(IpAddr, IpAddr, bool)]) -> Result<(), KernelError> {
+        let field = |address: IpAddr| match address {
+            IpAddr::V4(v4) => Field::V4(v4),
+            IpAddr::V6(v6) => Field::V6(v6),
+        };
+        let mut changes = Vec::new();
+        for (name, v6, udp) in PATHS {
+            let set = Set(NFPROTO_BRIDGE, name);
+            changes.push(set.message(NFT_MSG_DELSETELEM, 0));
+            let own =
+                paths.iter().filter(|it| (it.0.is_ipv6(), it.1.is_ipv6(), it.2) == (v6, v6, udp));
+            let keys = Vec::from_iter(own.map(|it| element::encode(&[field(it.0), field(it.1)])));
+            // An attribute holds at most 64 KiB.
+            for keys in keys.chunks(1024) {
+                let mut add = set.message(NFT_MSG_NEWSETELEM, NLM_F_CREATE);
+                add.nest(NFTA_SET_ELEM_LIST_ELEMENTS, |list| {
+                    for key in keys {
+                        element::write_bytes(list, key, &[]);
+                    }
+                });
+                changes.push(add);
+            }
+        }
+        if paths.is_empty() { self.undo(changes) } else { self.change_switch(changes) }
     }
 
     pub fn is_cut(&self, port: &str) -> Result<bool, KernelError> {
