@@ -140,7 +140,8 @@ impl LocalEngine {
     /// Sends a signal. SIGKILL also prevents a restart, whatever the restart policy.
     pub async fn kill(&self, id: ContainerId, signal: i32) -> Result<(), CallError> {
         let container = known(&self.state(), id)?.clone();
-        if !matches!(self.live(id).phase, Activity::Up { .. }) {
+        let ends_restarts = signal == libc::SIGKILL && container.wanted == Wanted::Running;
+        if !matches!(self.live(id).phase, Activity::Up { .. }) && !ends_restarts {
             return Err(CallError::Runtime(Error::NotRunning { id: runtime_id(id) }));
         }
         if signal == libc::SIGKILL {
