@@ -177,7 +177,14 @@ fn cluster_works_behind_firewalld_with_default_settings() {
     doctor_says(first, "ok firewall: test packets");
     doctor_says(second, "input rules of firewalld say: 8080/tcp");
     for host in lab.hosts() {
-        host.firewall("firewall-cmd --query-port=1234/tcp; firewall-cmd --reload").ok();
+        host.firewall("firewall-cmd --query-port=1234/tcp").ok();
+        // ebtables-restore 1.8.9 can fail while any other program changes nftables.
+        let reloads = std::iter::repeat_with(|| host.firewall("firewall-cmd --reload"));
+        reloads
+            .take(3)
+            .find(|it| !it.stderr.contains("RULE_DELETE failed"))
+            .expect("a reload")
+            .ok();
     }
     works();
     lab.hosts().for_each(Host::restart_firewalld);
