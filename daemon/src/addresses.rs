@@ -6,6 +6,7 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 
 use tonic::Status;
 use weft_identity::HostPort;
+use weft_model::object::NodeAddresses;
 use weft_worker::host::facts;
 
 use super::{
@@ -19,9 +20,16 @@ pub use own::{Asked, OwnAddresses, reachable};
 /// Returns this host's source address for packets to a manager, advertised by default on hosts with
 /// several addresses. No packet is sent.
 pub async fn source_for_manager(manager: &HostPort) -> Option<IpAddr> {
-    let found = tokio::net::lookup_host((manager.host(), manager.port())).await;
-    let mut sources = found.into_iter().flatten().filter_map(|to| source_towards(&to));
+    let mut sources = manager.resolve().await.into_iter().filter_map(|to| source_towards(&to));
     sources.find(|ip| is_own(*ip).unwrap_or(false))
+}
+
+/// Returns an address of the other IP version on the interface that carries all of the node's traffic.
+pub fn of_other_family(own: NodeAddresses) -> Option<IpAddr> {
+    let all = facts::addresses().ok().filter(|_| own.data_path == own.address.ip())?;
+    let (link, _) = all.iter().find(|(_, ip)| *ip == own.data_path)?;
+    let others = all.iter().filter(|(on, ip)| on == link && ip.is_ipv4() != own.address.is_ipv4());
+    others.filter_map(|(_, ip)| reachable("", *ip).ok()).min()
 }
 
 /// Returns whether an interface of this host has the address.

@@ -78,7 +78,13 @@ async fn keep_lines(
         let before = *closed.borrow();
         if let Some(found) = found.filter(|found| *found != before) {
             tracing::info!(closed = found, "managers have tried to connect to this node");
-            save(node, joined, |_| Closure { closed: found, no_vxlan: false }).await;
+            save(node, joined, |it| Closure {
+                closed: found,
+                no_vxlan: false,
+                was_open: found,
+                ..it
+            })
+            .await;
             closed.send_replace(found);
         }
         tokio::select! {

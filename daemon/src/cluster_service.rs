@@ -18,16 +18,18 @@ use weft_proto::{
         DataPathHealth, InfoRequest, InfoResponse, InitRequest, InitResponse,
         InspectClusterRequest, InspectClusterResponse, JoinRequest, JoinResponse, JoinTokenRequest,
         JoinTokenResponse, LeaveRequest, LeaveResponse, ListClientCertificatesRequest,
-        ListClientCertificatesResponse, RestoreRequest, RestoreResponse,
-        RevokeClientCertificateRequest, RevokeClientCertificateResponse, RotateRootRequest,
-        RotateRootResponse, UnlockKeyRequest, UnlockKeyResponse, UnlockRequest, UnlockResponse,
-        UpdateClusterRequest, UpdateClusterResponse, cluster_service_server::ClusterService,
+        ListClientCertificatesResponse, ReconnectRequest, ReconnectResponse, RestoreRequest,
+        RestoreResponse, RevokeClientCertificateRequest, RevokeClientCertificateResponse,
+        RotateRootRequest, RotateRootResponse, UnlockKeyRequest, UnlockKeyResponse, UnlockRequest,
+        UnlockResponse, UpdateClusterRequest, UpdateClusterResponse,
+        cluster_service_server::ClusterService,
     },
 };
 
 use super::{
-    autolock, firewall, lifecycle,
+    autolock, contacts, firewall, lifecycle,
     node::{self, Node},
+    public::PublicName,
     recovery,
     refusal::{failed, not_a_member},
 };
@@ -100,37 +102,50 @@ impl ClusterService for ClusterApi {
             whole.data.extend(part.data);
         }
         let asked = RestoreRequest { data: Vec::new(), ..whole.clone() };
-        let restored = run_to_completion(async move { recovery::restore(&node, whole).await });
+        let restored = run_to_completion(async move {
+            let name = PublicName::take(&mut whole.public_addr).await?;
+            let restored = recovery::restore(&node, whole).await?;
+            name.keep(&node).map(|()| restored)
+        });
         self.retries.once(&asked.request_id, &asked, restored).await.map(Response::new)
     }
 
     async fn init(&self, request: Request<InitRequest>) -> Answer<InitResponse> {
         let node = self.node()?;
-        let (asked, request) = (request.get_ref().clone(), request.into_inner());
+        let (asked, mut request) = (request.get_ref().clone(), request.into_inner());
         let made = run_to_completion(async move {
-            if request.force_new_cluster {
-                recovery::force_new_cluster(&node, &request).await
+            let name = PublicName::take(&mut request.public_addr).await?;
+            let made = if request.force_new_cluster {
+                recovery::force_new_cluster(&node, &request).await?
             } else {
                 let init = lifecycle::init(&node, request.clone());
                 let (made, warnings) =
                     firewall::entering(&node, &request.listen_addr, init).await?;
-                Ok(InitResponse { warnings, ..made })
-            }
+                InitResponse { warnings, ..made }
+            };
+            name.keep(&node).map(|()| made)
         });
         self.retries.once(&asked.request_id, &asked, made).await.map(Response::new)
     }
 
     async fn join(&self, request: Request<JoinRequest>) -> Answer<JoinResponse> {
         let node = self.node()?;
-        let (asked, request) = (request.get_ref().clone(), request.into_inner());
+        let (asked, mut request) = (request.get_ref().clone(), request.into_inner());
         let joined = run_to_completion(async move {
+            let name = PublicName::take(&mut request.public_addr).await?;
             let join = lifecycle::join(&node, request.clone());
             let (mut joined, warnings) =
                 firewall::entering(&node, &request.listen_addr, join).await?;
             joined.warnings.extend(warnings);
-            Ok(joined)
+            name.keep(&node).map(|()| joined)
         });
         self.retries.once(&asked.request_id, &asked, joined).await.map(Response::new)
+    }
+
+    async fn reconnect(&self, request: Request<ReconnectRequest>) -> Answer<ReconnectResponse> {
+        let (node, request) = (self.node()?, request.into_inner());
+        run_to_completion(async move { contacts::reconnect(&node, request).await }).await?;
+        Ok(Response::new(ReconnectResponse {}))
     }
 
     async fn leave(&self, request: Request<LeaveRequest>) -> Answer<LeaveResponse> {

@@ -51,6 +51,7 @@ pub fn facts(node: Weak<Node>) -> BoxFuture<'static, Result<Facts, Status>> {
         let host = tokio::task::spawn_blocking(move || gather::host(&query));
         let mut daemon = gather::daemon(node.worker());
         daemon.held_back = node.held_back();
+        daemon.broken_paths = services::broken_paths(&node);
         daemon.forks = services::forks(&node);
         daemon.pending.extend(node.waiting().list());
         daemon.pending.extend(absent(&node));
@@ -119,7 +120,7 @@ async fn member(node: &Arc<Node>, joined: &Joined) -> Result<Member, Status> {
         member.quorum = Some(quorum(&manager, &state, &called, excluded));
     }
     member.managers = called;
-    let Closure { closed, no_vxlan } = own.closure;
+    let Closure { closed, no_vxlan, .. } = own.closure;
     let plain = || gather::shared_plain_networks(node.worker());
     member.closed = closed.then(|| Closed { no_vxlan, plain: plain() });
     let unreached = AssignmentIndex::new(&assignments).cluster.map(|it| it.no_vxlan.clone());

@@ -19,6 +19,7 @@ mod autolock;
 mod callbacks;
 mod cluster_port;
 mod cluster_service;
+mod contacts;
 mod crowd;
 mod datakeys;
 mod docker_api;

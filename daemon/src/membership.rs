@@ -15,7 +15,7 @@ use std::{
 use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
 use weft_identity::{
-    Cipher, Identity, PrivatePaths,
+    Cipher, Identity, PrivatePaths, Proxy,
     store::{self, StoreError},
 };
 use weft_model::{
@@ -71,6 +71,14 @@ pub struct Member {
     /// The managers' extra port, if the node has joined through it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub extra_port: Option<u16>,
+    /// Where the user has said that managers are, as `HOST:PORT`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub contacts: Vec<String>,
+    /// The name that `--public-addr` has given, with its port.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub public_name: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proxy: Option<Proxy>,
 }
 
 /// The last results of the tests behind the fields of these names in the node's description.
@@ -78,11 +86,16 @@ pub struct Member {
 pub struct Closure {
     pub closed: bool,
     pub no_vxlan: bool,
+    #[serde(default)]
+    pub was_open: bool,
+    /// Whether the node has joined with another IP version than the cluster's plain networks use.
+    #[serde(default)]
+    pub other_family: bool,
 }
 
 impl Closure {
     fn is_open(&self) -> bool {
-        !self.closed
+        !self.closed && !self.other_family
     }
 }
 

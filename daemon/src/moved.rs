@@ -7,7 +7,6 @@ use std::{
     time::Duration,
 };
 
-use futures::future::join_all;
 use tonic::Code;
 use weft_identity::{HostPort, member_channel};
 use weft_worker::host::facts::{self, FactError};
@@ -16,7 +15,7 @@ use super::{
     addresses,
     membership::{AddressSource, Member},
     node::{Joined, Node},
-    public,
+    public::keeps_majority,
 };
 
 /// Interval between checks of the host's addresses.
@@ -124,25 +123,6 @@ async fn announce(node: &Arc<Node>, joined: &Arc<Joined>, (control, data_path): 
     tracing::info!(%former, %address, %data_path, "address of this host changed; announcing the new one");
     node.worker().manager_moved(known_as, announced);
     node.refresh_description(joined).await;
-}
-
-/// Returns whether a majority of the managers reaches this node at `address`, if it is one of them.
-/// The others could not take a wrong address back without its vote.
-async fn keeps_majority(
-    node: &Node,
-    joined: &Joined,
-    former: SocketAddr,
-    address: SocketAddr,
-) -> bool {
-    let Some((own, state)) = node.manager().map(|it| (it.node(), it.view())) else { return true };
-    if state.node(own).is_none_or(|own| own.description.address == address) {
-        return true;
-    }
-    let others = state.manager_nodes().filter(|other| other.id != own);
-    let others = Vec::from_iter(others.map(|other| (other.id, other.description.address)));
-    let asked =
-        join_all(others.iter().map(|other| public::reaches(joined, *other, former, address)));
-    asked.await.into_iter().filter(|reaches| *reaches).count() >= others.len().div_ceil(2)
 }
 
 /// Returns whether another machine with this node's certificate responds at the former address.

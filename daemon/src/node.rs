@@ -156,6 +156,7 @@ impl Node {
         let Some(joined) = self.joined.send_replace(None) else { return };
         joined.tasks.lock().await.abort_all();
         joined.listening.stop().await;
+        weft_identity::Proxy::set(None);
         let manager = self.managers.send_replace(None);
         self.slot.store(None);
         if let Some(manager) = manager {
@@ -217,9 +218,12 @@ impl Node {
             unavailable_ports: self.worker.unavailable_ports(),
             input_firewall: self.passed_firewall().unwrap_or_default().to_owned(),
             closed: closure.closed,
-            no_vxlan: closure.no_vxlan,
+            no_vxlan: closure.no_vxlan || closure.other_family,
+            second_address: crate::addresses::of_other_family(local),
             disk_full: is_full(&self.settings.state_dir) || is_full(&self.worker.volumes().disk()),
             stopped: false,
+            was_open: closure.was_open,
+            broken_paths: self.worker.dataplane_status().borrow().steering.reports.clone(),
             asks_for_0_2: self.settings.asks_for_0_2,
             from_0_2: (crate::origin::Origin::read(&self.settings.state_dir)
                 .and_then(|it| it.cluster))

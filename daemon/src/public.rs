@@ -1,6 +1,7 @@
 //! Finds and announces public addresses: those by which other nodes know a machine behind address
 //! translation.
 
+mod name;
 mod paths;
 mod reflect;
 mod service;
@@ -17,7 +18,8 @@ use weft_model::NodeId;
 
 use crate::node::{Joined, Node};
 
-pub use reflect::reaches;
+pub use name::PublicName;
+pub use reflect::keeps_majority;
 pub use service::AddressApi;
 
 /// Timeout for a machine to answer at an address.
@@ -25,7 +27,11 @@ const ANSWER: Duration = Duration::from_secs(3);
 
 /// Keeps the paths to other nodes and this node's public address up to date, while it is a member.
 pub async fn run(node: Weak<Node>, joined: Arc<Joined>) {
-    tokio::join!(paths::run(&node, &joined), reflect::run(&node, &joined));
+    tokio::join!(
+        paths::run(&node, &joined),
+        reflect::run(&node, &joined),
+        name::run(&node, &joined)
+    );
 }
 
 /// Makes `address` the public one of this node, and tells the managers.

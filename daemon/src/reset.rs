@@ -58,8 +58,9 @@ const IN_STATE_DIR: [&str; 24] = [
     "volumes",
     "wireguard",
 ];
-const IN_RUN_DIR: [&str; 15] = [
+const IN_RUN_DIR: [&str; 16] = [
     "attachments",
+    "broken-paths",
     "containers",
     "environments",
     "environments.new",

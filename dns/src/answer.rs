@@ -103,8 +103,8 @@ pub fn answer(
     }
     let mut reply = Reply::new(&query, rcode(&resolution), limit, out);
     match resolution {
-        Resolution::V4(all) => addresses(&mut reply, all, rng),
-        Resolution::V6(all) => addresses(&mut reply, all, rng),
+        Resolution::V4(all) => addresses(&mut reply, all, zones, rng),
+        Resolution::V6(all) => addresses(&mut reply, all, zones, rng),
         Resolution::Tasks(targets) => tasks(&mut reply, &targets, rng),
         Resolution::Pointer(name) => reply.record(rtype::PTR, LOCAL_TTL, name),
         Resolution::Minimal => reply.record(rtype::HINFO, LOCAL_TTL, MINIMAL),
@@ -132,9 +132,14 @@ fn rcode(resolution: &Resolution<'_>) -> Rcode {
     }
 }
 
-/// Writes the addresses in random order. If not all of them fit, a random subset is used, to
+/// Writes the addresses in random order, the reachable ones first. If not all of them fit, a random subset is used, to
 /// balance load even among clients that never retry over TCP.
-fn addresses<A: Copy + Into<IpAddr>>(reply: &mut Reply<'_>, all: &[A], rng: &mut impl Rng) {
+fn addresses<A: Copy + Into<IpAddr>>(
+    reply: &mut Reply<'_>,
+    all: &[A],
+    zones: &Zones,
+    rng: &mut impl Rng,
+) {
     let size = match all.first().map(|&first| first.into()) {
         Some(IpAddr::V4(_)) => 4,
         Some(IpAddr::V6(_)) => 16,
@@ -144,10 +149,12 @@ fn addresses<A: Copy + Into<IpAddr>>(reply: &mut Reply<'_>, all: &[A], rng: &mut
     if fits < all.len() {
         reply.truncated();
     }
-    let mut order = all.to_vec();
+    let (mut order, is_last) = (all.to_vec(), |it: &A| zones.unreached.contains(&(*it).into()));
+    order.sort_by_key(is_last);
+    let reached = order.partition_point(|it| !is_last(it));
     // The first `fits` steps of a Fisher-Yates shuffle give a random subset in random order.
     for at in 0..fits {
-        let other = rng.random_range(at..order.len());
+        let other = rng.random_range(at..if at < reached { reached } else { order.len() });
         order.swap(at, other);
         match order[at].into() {
             IpAddr::V4(v4) => reply.record(rtype::A, LOCAL_TTL, &v4.octets()),

@@ -15,7 +15,7 @@ use crate::codec::{CLASS_IN, rtype};
 use crate::dns_client::{DnsClient, Outside};
 use crate::ports;
 use crate::reverse::{self, Reverse};
-use crate::zone::{Addresses, Network, Synced, Zones, in_stack};
+use crate::zone::{Addresses, Network, Synced, Zones, host_key, in_stack};
 
 /// The first label of the names that list every task of a service.
 const TASKS: &str = "tasks";
@@ -150,13 +150,26 @@ impl<'z> View<'z> {
         }
     }
 
-    /// Searches the client's own names first, then its networks.
+    /// Searches the client's own names first, then its networks, then the host names on them.
     fn member(&self, name: &str, rtype: u16) -> Option<Finding<'z>> {
         if let Some(linked) = self.dns_client.links.get(name) {
             return Some(records(&linked.v4, &linked.v6, rtype).unwrap_or(Finding::Exists));
         }
         let pick = |_: Place<'z, '_>, it: &'z Addresses| records(&it.v4, &it.v6, rtype);
-        self.search(name, &pick, &Finding::Exists)
+        self.search(name, &pick, &Finding::Exists).or_else(|| self.host(name, rtype))
+    }
+
+    /// Searches the host names of containers. One with a dot may be that of a real host.
+    fn host(&self, name: &str, rtype: u16) -> Option<Finding<'z>> {
+        if !is_label(name) || name == "localhost" || self.is_network(name) {
+            return None;
+        }
+        let pick = |_: Place<'z, '_>, it: &'z Addresses| records(&it.v4, &it.v6, rtype);
+        let found = [self.dns_client.stack.as_deref(), None].into_iter().find_map(|stack| {
+            let key = host_key(stack, name);
+            self.first(self.networks().map(|network| (network, key.as_str())), None, &pick)
+        })?;
+        Some(found.unwrap_or(Finding::Exists))
     }
 
     /// Searches the whole name on every network, then each way to split it into `name.network`. The

@@ -44,6 +44,11 @@ pub fn in_stack(stack: &str, name: &str) -> String {
     format!("{stack} {name}").to_ascii_lowercase()
 }
 
+/// Returns the key of a container's host name, for the members of a stack or for all clients.
+pub fn host_key(stack: Option<&str>, name: &str) -> String {
+    in_stack(stack.unwrap_or_default(), &format!("host {name}"))
+}
+
 /// Whether the node has received a complete set of names since it started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Synced {
@@ -88,6 +93,7 @@ pub struct Zones {
     subnets: BTreeSet<IpNet>,
     pub(crate) remote_names: RemoteNameFilter,
     pub(crate) synced: Synced,
+    pub(crate) unreached: BTreeSet<IpAddr>,
 }
 
 impl Zones {
@@ -101,7 +107,13 @@ impl Zones {
         let networks: BTreeMap<_, _> =
             networks.into_iter().map(|names| (names.key.clone(), Network::new(names))).collect();
         let subnets = networks.values().flat_map(|network| network.subnets.clone()).collect();
-        Self { networks, subnets, remote_names, synced }
+        Self { networks, subnets, remote_names, synced, unreached: BTreeSet::new() }
+    }
+
+    /// Sets the addresses that answers list last.
+    #[must_use]
+    pub fn with_unreached(self, unreached: BTreeSet<IpAddr>) -> Self {
+        Self { unreached, ..self }
     }
 
     /// Returns the network with this key, if this node has its names.

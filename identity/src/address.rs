@@ -46,6 +46,11 @@ impl HostPort {
         Self { host: self.host.clone(), port }
     }
 
+    /// Returns no address if the name cannot be resolved.
+    pub async fn resolve(&self) -> Vec<SocketAddr> {
+        tokio::net::lookup_host((self.host(), self.port)).await.into_iter().flatten().collect()
+    }
+
     pub fn socket_addr(&self) -> Option<SocketAddr> {
         Some(SocketAddr::new(self.host.parse().ok()?, self.port))
     }

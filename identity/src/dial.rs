@@ -1,5 +1,7 @@
 //! One attempt to connect to a manager: name resolution, TCP and the TLS handshake.
 
+mod proxy;
+
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -14,8 +16,13 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tracing::debug;
 
+pub use self::proxy::Proxy;
 use super::peer::Role;
-use super::{address::HostPort, trust::Refused};
+use super::{
+    address::HostPort,
+    race::{HEAD_START, race},
+    trust::Refused,
+};
 
 /// Timeout of a connection attempt, including name resolution, TCP and TLS.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -71,8 +78,14 @@ pub(super) async fn dial(
 ) -> Result<TlsStream<TcpStream>, ConnectError> {
     let attempt = async {
         let tcp = |source| ConnectError::Tcp { address: address.clone(), source };
-        let stream = connect_any(address).await.map_err(tcp)?;
-        handshake(connector, address, stream).await
+        let direct =
+            async { handshake(connector, address, connect_any(address).await.map_err(tcp)?).await };
+        let Some(proxy) = Proxy::current() else { return direct.await };
+        let proxied = async {
+            tokio::time::sleep(HEAD_START).await;
+            handshake(connector, address, proxy.connect(address).await.map_err(tcp)?).await
+        };
+        Box::pin(race(proxied, vec![(Duration::ZERO, async { direct.await.ok() })])).await
     };
     let timed_out = |_| Err(ConnectError::Timeout { address: address.clone() });
     tokio::time::timeout(CONNECT_TIMEOUT, attempt).await.unwrap_or_else(timed_out)

@@ -67,13 +67,13 @@ pub use connect::{anonymous_channel, bootstrap_channel, channel, session_channel
 pub use connection::{Connection, peer_of};
 pub use detour::{Detours, Opening, Pipe};
 pub use dial::{
-    ConnectError, connect_error, connect_tcp, is_clock_error, is_other_root, limit_segments,
+    ConnectError, Proxy, connect_error, connect_tcp, is_clock_error, is_other_root, limit_segments,
 };
 pub use identity::{Identity, IdentityError};
 pub use live::{LiveIdentity, PrivatePaths};
 pub use member::{member_channel, member_channel_with, member_client_config};
 pub use peer::{Peer, PeerError, Role};
-pub use private::answers;
+pub use private::{answers, who_answers};
 pub use purpose::{Purpose, connect_for};
 pub use registry::{ConnectionInfo, Registry};
 pub use renewal::renew_at;

@@ -34,6 +34,7 @@ struct Inner {
     current: ArcSwap<Identity>,
     former_roots: ArcSwap<FormerRoots>,
     private_paths: ArcSwap<PrivatePaths>,
+    moved: ArcSwap<PrivatePaths>,
     extra_port: OnceLock<u16>,
     changed: watch::Sender<()>,
     clock: Arc<dyn TimeProvider>,
@@ -65,6 +66,7 @@ impl LiveIdentity {
             current: ArcSwap::from_pointee(identity),
             former_roots: ArcSwap::default(),
             private_paths: ArcSwap::default(),
+            moved: ArcSwap::default(),
             extra_port: OnceLock::new(),
             changed: watch::Sender::new(()),
             clock,
@@ -120,11 +122,17 @@ impl LiveIdentity {
 
     /// Changes the private addresses for all further connections. `change` may be called again.
     pub fn update_private_paths(&self, change: impl Fn(&mut PrivatePaths)) {
-        self.0.private_paths.rcu(|present| {
-            let mut next = PrivatePaths::clone(present);
-            change(&mut next);
-            next
-        });
+        update(&self.0.private_paths, change);
+    }
+
+    /// Returns the managers that were found at other addresses than the cluster has recorded. They
+    /// take the place of [`Self::private_paths`].
+    pub fn moved(&self) -> Arc<PrivatePaths> {
+        self.0.moved.load_full()
+    }
+
+    pub fn update_moved(&self, change: impl Fn(&mut PrivatePaths)) {
+        update(&self.0.moved, change);
     }
 
     /// Returns the port that connections to managers try before the announced one.
@@ -174,6 +182,14 @@ impl LiveIdentity {
     pub(super) fn trust(&self) -> Trust {
         self.0.current.load().trust().clone()
     }
+}
+
+fn update(paths: &ArcSwap<PrivatePaths>, change: impl Fn(&mut PrivatePaths)) {
+    paths.rcu(|present| {
+        let mut next = PrivatePaths::clone(present);
+        change(&mut next);
+        next
+    });
 }
 
 impl fmt::Debug for LiveIdentity {

@@ -7,7 +7,6 @@
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use rustls::ClientConfig;
 use tokio::net::TcpStream;
@@ -19,10 +18,7 @@ use super::address::HostPort;
 use super::dial::{ConnectError, dial};
 use super::live::LiveIdentity;
 use super::peer::Peer;
-use super::race::race;
-
-/// Time for which only the private address is tried, as in RFC 8305, section 5.
-const HEAD_START: Duration = Duration::from_millis(250);
+use super::race::{HEAD_START, race};
 
 /// Like [`dial_either`], and tries the extra port first if this node has joined through one.
 pub(super) async fn dial_manager(
@@ -45,7 +41,8 @@ pub(super) async fn dial_either(
     port: Option<u16>,
 ) -> Result<TlsStream<TcpStream>, ConnectError> {
     let known = live.zip(address.socket_addr());
-    let known = known.and_then(|(live, at)| live.private_paths().get(&at).copied());
+    let known = known
+        .and_then(|(live, at)| live.moved().get(&at).or(live.private_paths().get(&at)).copied());
     let address = &address.with_port(port.unwrap_or(address.port()));
     let Some((node, mut private)) = known else { return dial(connector, address).await };
     private.set_port(port.unwrap_or(private.port()));
@@ -80,6 +77,17 @@ async fn dial_node(
     node: NodeId,
 ) -> Option<TlsStream<TcpStream>> {
     let stream = dial(connector, &address.into()).await.ok()?;
-    let peer = Peer::from_der(stream.get_ref().1.peer_certificates()?.first()?).ok()?;
-    (peer.node_id == node.to_string()).then_some(stream)
+    (node_of(&stream)? == node).then_some(stream)
+}
+
+/// Returns the node at exactly this address, if `config` accepts its certificate.
+pub async fn who_answers(
+    config: Arc<ClientConfig>,
+    address: SocketAddr,
+) -> Result<Option<NodeId>, ConnectError> {
+    Ok(node_of(&dial(&TlsConnector::from(config), &address.into()).await?))
+}
+
+fn node_of(stream: &TlsStream<TcpStream>) -> Option<NodeId> {
+    Peer::from_der(stream.get_ref().1.peer_certificates()?.first()?).ok()?.node_id.parse().ok()
 }

@@ -7,6 +7,9 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 
+/// Time for which only the preferred way is tried.
+pub(super) const HEAD_START: Duration = Duration::from_millis(250);
+
 /// Returns the first success, or the error of `first` if all attempts fail. Each of `others` starts
 /// after its delay, or as soon as an earlier attempt has failed.
 pub(super) async fn race<T, E, F: Future<Output = Option<T>>>(

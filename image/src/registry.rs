@@ -37,6 +37,7 @@ pub use read::{MAX_CONFIG, MAX_MANIFEST, RawManifest};
 pub use tls::any_certificate;
 pub use upload::{Mount, Upload};
 
+pub use self::proxy::tunnel_for;
 use self::{endpoint::Endpoint, proxy::Proxies, rate_limit::RateLimit};
 use crate::{
     auth::Credentials,

@@ -212,6 +212,9 @@ pub struct NetworkItem {
     /// Whether traffic between nodes is encrypted.
     #[serde(default)]
     pub encrypted: bool,
+    /// Whether members with `NET_ADMIN` may use any address.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub routers: bool,
     /// The nodes, on an ingress network.
     #[serde(default, skip_serializing_if = "is_default")]
     pub ingress: Option<BTreeMap<NodeId, GatewayItem>>,
@@ -346,6 +349,9 @@ pub struct EndpointItem {
     /// a client that has an address in one of them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub other_subnets: Vec<IpNet>,
+    /// Host name that was set for the container. The dispatcher adds those from templates.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub hostname: String,
 }
 
 /// Whether DNS and VIPs include an endpoint.
@@ -476,6 +482,7 @@ impl State {
                 mtu: network.spec.mtu(),
                 segment: Segment::of(network),
                 encrypted: network.encrypted,
+                routers: network.spec.routers() == Some(true) && !network.spec.ingress,
                 ingress: None,
                 policies: self.policy_items(network),
             };
@@ -501,18 +508,23 @@ impl State {
 
     fn endpoint_item(&self, attachment: &crate::Attachment) -> Option<EndpointItem> {
         let node = self.node(attachment.node?)?;
-        let (service, names, wanted) = match attachment.holder {
+        let (service, names, hostname, wanted) = match attachment.holder {
             Holder::Task(task) => {
                 let task = self.task(task)?;
                 let names =
                     vec![task.container_name(), task.name(), task.id.short(), task.host_name()];
-                (Some(task.service), names, task.desired == Desired::Running)
+                (
+                    Some(task.service),
+                    names,
+                    &task.container.hostname,
+                    task.desired == Desired::Running,
+                )
             }
             Holder::External(id) => {
                 let external = self.external(id)?;
                 let mut names = vec![external.name.clone(), id.short()];
                 names.extend(external.aliases.iter().cloned());
-                (external.service, names, true)
+                (external.service, names, &external.hostname, true)
             }
             // Containers of `weft run` are never in the cluster's state.
             Holder::Container(_) => return None,
@@ -547,6 +559,7 @@ impl State {
             expected: self.expected_task(attachment.holder).is_some(),
             site: service.and_then(|service| self.site(service, node)),
             other_subnets: Vec::new(),
+            hostname: hostname.clone(),
         })
     }
 }

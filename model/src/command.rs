@@ -101,6 +101,9 @@ pub struct NewExternalAttachment {
     pub name: String,
     /// Further DNS names.
     pub aliases: Vec<String>,
+    /// Host name that was set for a container of `weft run`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub hostname: String,
     /// Service whose name also resolves to the namespace.
     pub service: Option<ServiceId>,
     /// One address per IP family of the network.
@@ -579,6 +582,12 @@ pub enum Command {
     /// Attaches a user's device to a network, through the node of `external`.
     AddDevice {
         external: NewExternalAttachment,
+        access: Arc<DeviceAccess>,
+    },
+    /// Gives a device another endpoint. On another node, `external` replaces its attachment.
+    MoveDevice {
+        id: AttachmentId,
+        external: Option<NewExternalAttachment>,
         access: Arc<DeviceAccess>,
     },
     /// Withdraws the access of a device. Its gateway then detaches it.

@@ -50,6 +50,9 @@ pub fn description(number: u8) -> NodeDescription {
         disk_full: false,
         asks_for_0_2: None,
         from_0_2: false,
+        was_open: false,
+        second_address: None,
+        broken_paths: Vec::new(),
         stopped: false,
         private: None,
     }

@@ -22,7 +22,8 @@ pub use container::{Container, Endpoint, HealthState, LastRun, Wanted};
 pub use device::{DeviceAccess, DeviceGateway};
 pub use network::{Attachment, ExternalAttachment, Holder, Network, Subnet};
 pub use node::{
-    Node, NodeAddresses, NodeDescription, NodeState, PUBLIC_ADDRESSES, RemovedNode, closed_recheck,
+    BrokenPath, Node, NodeAddresses, NodeDescription, NodeState, PUBLIC_ADDRESSES, RemovedNode,
+    closed_recheck,
 };
 pub use plugin::{Allocation, DriverState, NodePlugin, PluginPool, PluginResource, Release};
 pub use runs::{JobResult, JobRun, JobRuns, SkipReason};

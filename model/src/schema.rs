@@ -90,12 +90,15 @@ const REPEATED: [&str; 2] = ["NodeDescription", "NodeVolumes"];
 /// Fields of assignments that a node of an earlier release skips without harm: it then behaves as
 /// that release always has. They are derived, and never in the log.
 const ADVISORY: &[(&str, &str)] = &[
+    ("AddressItem", "second"),
+    ("ReachItem", "second"),
     ("MoveItem", "paths"),
     ("NodeItem", "copies"),
     ("ClusterItem", "no_vxlan"),
     ("EndpointItem", "other_subnets"),
     ("ClusterItem", "manager_ids"),
     ("EndpointItem", "starting"),
+    ("EndpointItem", "hostname"),
     ("ServiceItem", "stack"),
     ("ServiceItem", "ports"),
 ];

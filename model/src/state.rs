@@ -276,6 +276,9 @@ impl State {
             Command::Forget { task } => self.forget(*task),
             Command::AttachExternal { external } => self.attach_external(external, None),
             Command::AddDevice { external, access } => self.add_device(external, access),
+            Command::MoveDevice { id, external, access } => {
+                self.move_device(*id, external.as_ref(), access)
+            }
             Command::RemoveDevice { id } => self.remove_device(*id),
             Command::ExternalReady { node, id } => self.external_ready(*node, *id),
             Command::DetachExternal { node, id } => self.detach_external(*node, *id),

@@ -13,6 +13,7 @@ pub mod images;
 pub mod networks;
 pub mod objects;
 pub mod overview;
+pub mod paths;
 pub mod routes;
 pub mod usage;
 pub mod volumes;

@@ -31,6 +31,7 @@ pub struct Overview {
     pub faults: Vec<String>,
     /// Problems with the certificates of routes.
     pub routes: Vec<Problem>,
+    pub paths: Vec<crate::paths::Broken>,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -106,6 +107,7 @@ impl Sampler {
                 .map(|it| self.service(it, &all.tasks_of(&it.id)))
                 .collect(),
             networks: all.networks.iter().map(|it| network(it, all.running(&it.id))).collect(),
+            paths: crate::paths::broken(&all.nodes),
             faults: all.faults.iter().filter_map(fault_line).collect(),
             routes: ailing.map(|it| Problem { text: it.text, hint: it.hint }).collect(),
         }

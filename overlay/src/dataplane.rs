@@ -40,6 +40,10 @@ pub struct Dataplane {
     /// Network namespaces attached on this node, by a key that is stable for their lifetime (a task
     /// ID).
     pub sandboxes: BTreeMap<String, Sandbox>,
+    /// Sandboxes with `NET_ADMIN`, whose own changes are configuration.
+    pub administered: BTreeSet<String>,
+    /// Networks on which those may use any address.
+    pub with_routers: BTreeSet<NetworkKey>,
     pub publish: BTreeSet<Publish>,
     /// Measured MTU of the path from each of the other nodes, by its endpoint.
     pub path_mtus: BTreeMap<IpAddr, u32>,
@@ -105,6 +109,14 @@ pub struct Underlay {
     pub port: u16,
     /// Endpoints of all members. VXLAN frames from any other address are dropped.
     pub members: BTreeSet<IpAddr>,
+}
+
+impl Underlay {
+    /// Returns an endpoint with the longest header. All nodes must leave room for it, or a member
+    /// would get frames above its MTU.
+    pub fn widest(&self) -> IpAddr {
+        self.members.last().copied().filter(IpAddr::is_ipv6).unwrap_or(self.vtep)
+    }
 }
 
 /// Desired state of one network on this node.

@@ -13,12 +13,14 @@ use crate::kernel::state::{self, Flows, Integrity, Key, Netns, Object, Op, Table
 use crate::kernel::{HostLook, Kernel, KernelError, Look, Observation, SandboxLook};
 use crate::plan::{lost_connections, plan};
 
+mod administered;
 mod baseline;
 mod known_vips;
 mod on_demand;
 mod report;
 mod service;
 
+use administered::Administered;
 use baseline::Baseline;
 use known_vips::KnownVips;
 use on_demand::UsedAddresses;
@@ -62,6 +64,7 @@ pub struct KernelReconciler<K> {
     unfinished: Vec<Op>,
     known_vips: KnownVips,
     used: UsedAddresses,
+    administered: Administered,
     /// Sandboxes to observe next time, although their tables have not changed.
     touched: BTreeSet<String>,
     /// Unreachable tasks whose connections have been ended.
@@ -71,8 +74,19 @@ pub struct KernelReconciler<K> {
 impl<K: Kernel> KernelReconciler<K> {
     /// Creates a reconciler that has not observed anything yet.
     pub fn new(kernel: K) -> Self {
-        let (settled, unfinished, known_vips, used, touched, lost) = Default::default();
-        Self { kernel, settled, baseline: None, unfinished, known_vips, used, touched, lost }
+        let (settled, unfinished, known_vips, used, administered, touched, lost) =
+            Default::default();
+        Self {
+            kernel,
+            settled,
+            baseline: None,
+            unfinished,
+            known_vips,
+            used,
+            administered,
+            touched,
+            lost,
+        }
     }
 
     /// Includes sandboxes in the next reconciliation, because something other than their nftables
@@ -162,6 +176,7 @@ impl<K: Kernel> KernelReconciler<K> {
             self.kernel.release(
                 &keep.map(|(key, sandbox)| (key.clone(), sandbox.netns.clone())).collect(),
             );
+            self.administered.retain(|key| desired.sandboxes.contains_key(key));
             self.settled.retain(|key, _| desired.sandboxes.contains_key(key));
             self.unfinished.retain(|op| match &op.netns {
                 Netns::Host | Netns::Tunnel => true,
@@ -298,6 +313,11 @@ impl<K: Kernel> KernelReconciler<K> {
             (Some(_), Some(all)) => inside(wanted, desired, key, all, facts),
             _ => {}
         }
+        if (desired.administered.contains(key) || self.administered.contains(key))
+            && let Some(want) = wanted.state.namespaces.get(&netns)
+        {
+            self.administered.hide_changes(key, want, &mut objects);
+        }
         seen.state.namespaces.insert(netns, objects);
         Ok(())
     }
@@ -359,6 +379,7 @@ impl<K: Kernel> KernelReconciler<K> {
             if failed.contains(&netns) {
                 self.settled.remove(key);
             } else if seen.contains(&netns) {
+                self.administered.settle(key);
                 if completeness == Completeness::Complete {
                     self.known_vips.set(key, sandbox);
                 }

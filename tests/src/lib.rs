@@ -17,6 +17,7 @@ pub use lab::{
     netns::{enter, inside},
     pebble::Pebble,
     registry::{ARCHITECTURE, MockRegistry, Registry},
+    request::requests,
     servers::Laptop,
     site::Site,
     snapshot::Snapshot,

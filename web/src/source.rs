@@ -92,7 +92,9 @@ impl Source {
                 (client.nodes(), v1::NodeLinksRequest { node: node.clone(), measure });
             async move {
                 let links = match timeout(NODE_TIMEOUT, stub.links(request)).await {
-                    Ok(Ok(answer)) => Ok(answer.into_inner().peers),
+                    Ok(Ok(answer)) => {
+                        Ok(answer.into_inner()).map(|it| [it.peers, it.plain_peers].concat())
+                    }
                     Ok(Err(status)) => Err(status.message().to_owned()),
                     Err(_) => Err("the node does not answer".to_owned()),
                 };

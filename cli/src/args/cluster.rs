@@ -29,6 +29,12 @@ pub enum ClusterCommand {
     Inspect(FormatArgs),
     /// Update the cluster
     Update(UpdateArgs),
+    /// Tell this node where its managers are now
+    Reconnect {
+        /// Names or addresses of managers
+        #[arg(value_name = "HOST:PORT", required = true)]
+        managers: Vec<String>,
+    },
     /// Unlock this manager
     Unlock,
     /// Manage the unlock key
@@ -61,7 +67,7 @@ pub struct AddressArgs {
     #[arg(long, value_name = "IP|IFACE[:PORT]", default_value = "", hide_default_value = true)]
     pub advertise_addr: String,
     /// Address that NAT translates to that of this host [default: detected when needed]
-    #[arg(long, value_name = "IP[:PORT]", default_value = "", hide_default_value = true)]
+    #[arg(long, value_name = "IP|NAME[:PORT]", default_value = "", hide_default_value = true)]
     pub public_addr: String,
     /// Listen address while the node is in this cluster [default: that of weft daemon]
     #[arg(long, value_name = "IP|IFACE[:PORT]", default_value = "", hide_default_value = true)]

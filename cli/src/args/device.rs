@@ -22,6 +22,8 @@ pub enum DeviceCommand {
         #[arg(required = true, value_name = "DEVICE")]
         devices: Vec<String>,
     },
+    /// Move a device to another gateway, and print the lines of its file that change
+    Update(DeviceUpdateArgs),
     /// Remove one or more devices, and end their connections
     #[command(visible_alias = "remove")]
     Rm {
@@ -58,6 +60,18 @@ pub struct DeviceAddArgs {
     pub qr: bool,
     /// Device name
     pub name: String,
+}
+
+#[derive(Debug, Args)]
+pub struct DeviceUpdateArgs {
+    /// Node that the device connects to
+    #[arg(long, value_name = "NODE", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub gateway: String,
+    /// Address at which the device reaches that node [default: the node's]
+    #[arg(long, value_name = "HOST[:PORT]")]
+    pub endpoint: Option<String>,
+    #[arg(value_name = "DEVICE")]
+    pub device: String,
 }
 
 /// One value of `--allow`, as entries of the API.

@@ -19,7 +19,7 @@ pub enum NodeCommand {
     Inspect(NodeInspectArgs),
     /// List tasks running on one or more nodes
     Ps(NodePsArgs),
-    /// Show the path of each encrypted link of a node
+    /// Show the path of each encrypted or broken link of a node
     Links(NodeLinksArgs),
     /// Update a node
     Update(NodeUpdateArgs),
@@ -49,6 +49,9 @@ pub struct NodeInspectArgs {
 
 #[derive(Debug, Args)]
 pub struct NodeLinksArgs {
+    /// Also show the loss, and the links of plain networks that work
+    #[arg(short, long)]
+    pub all: bool,
     /// Name or ID, or "self" for this node
     #[arg(value_name = "NODE", default_value = "self")]
     pub node: String,

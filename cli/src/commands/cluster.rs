@@ -58,6 +58,14 @@ pub async fn run(client: &Client, command: ClusterCommand, context: &mut Context
         ClusterCommand::Update(args) => update(client, &args, context).await,
         ClusterCommand::Backup(args) => backup(client, &args, context).await,
         ClusterCommand::Restore(args) => restore(client, args, context).await,
+        ClusterCommand::Reconnect { managers } => {
+            let request = v1::ReconnectRequest {
+                proxy: managers.first().and_then(|it| proxy(it)),
+                remote_addrs: managers,
+            };
+            once!(client, "cluster reconnect", cluster.reconnect(request))?;
+            context.line("This node is connected to its managers.")
+        }
         ClusterCommand::Unlock => autolock::unlock(client, context).await,
         ClusterCommand::UnlockKey(args) => autolock::unlock_key(client, &args, context).await,
         ClusterCommand::Ca(args) => ca::run(client, &args, context).await,
@@ -118,9 +126,15 @@ fn join_command(token: &str, addr: &str) -> String {
     format!("weft cluster join --token {token} {addr}")
 }
 
+fn proxy(manager: &str) -> Option<v1::HttpProxy> {
+    let (addr, authorization) = weft_image::registry::tunnel_for(manager)?;
+    Some(v1::HttpProxy { addr, authorization })
+}
+
 async fn join(client: &Client, args: JoinArgs, context: &mut Context<'_>) -> Result {
     let request = v1::JoinRequest {
         token: args.token,
+        proxy: proxy(&args.remote),
         remote_addr: args.remote,
         advertise_addr: args.addresses.advertise_addr,
         data_path_addr: args.addresses.data_path_addr,

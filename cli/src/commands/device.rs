@@ -3,6 +3,7 @@
 mod add;
 mod file;
 mod show;
+mod update;
 
 use std::time::Duration;
 
@@ -34,6 +35,7 @@ pub async fn run(client: &Client, command: DeviceCommand, context: &mut Context<
             })
             .await
         }
+        DeviceCommand::Update(args) => update::run(client, &args, context).await,
         DeviceCommand::Rm { devices } => context.all(&devices, |name| remove(client, name)).await,
     }
 }

@@ -184,12 +184,19 @@ async fn list_links(client: &Client, args: &NodeLinksArgs, context: &mut Context
         "self" => client.agent().links(v1::AgentLinksRequest { measure: true }).await.ok(),
         _ => None,
     };
-    let own = own.map(tonic::Response::into_inner).filter(|links| !links.peers.is_empty());
+    let own =
+        own.map(tonic::Response::into_inner).filter(|it| it.peers.len() + it.plain_peers.len() > 0);
     let request = v1::NodeLinksRequest { node: args.node.clone(), measure: true };
-    let mut peers = match own {
-        Some(links) => links.peers,
-        None => call!(client, &what("node links", &args.node), nodes.links(request))?.peers,
+    let is_shown = |plain: &v1::TunnelPeer| args.all || plain.path() == v1::LinkPath::None;
+    let v1::NodeLinksResponse { mut peers, plain_peers, .. } = match own {
+        // Only a manager knows the names of these peers.
+        Some(own) if own.plain_peers.iter().any(is_shown) => {
+            client.nodes().links(request).await.map_or(own, tonic::Response::into_inner)
+        }
+        Some(own) => own,
+        None => call!(client, &what("node links", &args.node), nodes.links(request))?,
     };
+    peers.extend(plain_peers.into_iter().filter(is_shown));
     peers.retain(|peer| {
         filters.part_of("name", &peer.hostname)
             && filters.part_of("path", &docker::links::path(peer).unwrap_or_default())
@@ -199,7 +206,8 @@ async fn list_links(client: &Client, args: &NodeLinksArgs, context: &mut Context
         peer.node_id = Trunc::unless(args.list.no_trunc).id(&peer.node_id);
     }
     let rows = Vec::from_iter(peers.iter().map(docker::links::row));
-    list::print(docker::links::COLUMNS, &rows, style(&args.list), context.out)
+    let columns = if args.all { docker::links::ALL_COLUMNS } else { docker::links::COLUMNS };
+    list::print(columns, &rows, style(&args.list), context.out)
 }
 
 async fn ps(client: &Client, args: &NodePsArgs, context: &mut Context<'_>) -> Result {

@@ -719,6 +719,7 @@ fn tunnel() -> NodeTunnel {
 fn links() -> NodeLinksResponse {
     let count = |reason: &str, count: u64| (reason.to_owned(), count);
     NodeLinksResponse {
+        plain_peers: Vec::new(),
         peers: vec![
             TunnelPeer {
                 node_id: id("2"),

@@ -112,7 +112,7 @@ impl OwnAddresses {
             member.public.data_path = self.public.data_path;
         }
         (member.address, member.address_chosen) = (self.local.address, self.address_chosen);
-        member.public.address = self.public.address;
+        (member.public.address, member.public_name) = (self.public.address, None);
     }
 
     /// Returns the membership of a node with these addresses that knows no manager but itself.
@@ -132,6 +132,9 @@ impl OwnAddresses {
             listen: self.listen,
             closure: self.closure,
             extra_port: self.extra_port,
+            contacts: Vec::new(),
+            public_name: None,
+            proxy: None,
         }
     }
 }

@@ -29,6 +29,15 @@ pub(super) fn forks(node: &Node) -> Vec<(String, String)> {
     all.into_iter().flatten().map(|fork| (fork.text, fork.hint)).collect()
 }
 
+pub(super) fn broken_paths(node: &Node) -> Vec<(String, String, bool)> {
+    let Some(state) = node.manager().map(|manager| manager.view()) else { return Vec::new() };
+    let nodes = Vec::from_iter(state.nodes().map(|it| weft_proto::convert::node::node(it, None)));
+    weft_operations::paths::broken(&nodes)
+        .into_iter()
+        .map(|it| (it.text, it.hint, it.has_detour))
+        .collect()
+}
+
 fn of_cluster(state: &State) -> Vec<AilingService> {
     let found = state.services().filter_map(|one| {
         let tasks: Vec<_> = state.tasks_of(one.id).map(|it| task(state, it)).collect();

@@ -21,7 +21,8 @@ pub(super) async fn with_deadline<T>(
             format!("cannot reach a manager at {remote}: {why}"),
             Some(
                 "check that the daemon runs there, that it is a manager, and that its port is open: \
-                 weft doctor there tells how. From its own private network, use its private address",
+                 weft doctor there tells how. From its own private network, use its private address; \
+                 behind an HTTP proxy, set HTTPS_PROXY",
             ),
         )
     };

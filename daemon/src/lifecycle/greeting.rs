@@ -21,7 +21,10 @@ use weft_proto::{
 };
 
 use super::deadline::with_deadline;
-use crate::{addresses::OwnAddresses, membership::Closure};
+use crate::{
+    addresses::{OwnAddresses, source_towards},
+    membership::Closure,
+};
 
 /// Pause after a connection could not be accepted.
 const ACCEPT_AGAIN: Duration = Duration::from_millis(50);
@@ -34,17 +37,13 @@ pub(super) struct Contact<'a> {
 }
 
 impl Contact<'_> {
-    /// Completes `own` with the public address that the manager has reached, and returns a note
-    /// if it has reached none.
-    ///
-    /// # Errors
-    /// If the node could not work in its role. The cluster then has no record of it.
+    /// Lets the manager try to reach this node. One before 0.3.0 cannot.
     pub(super) async fn greet(
         &self,
-        own: &mut OwnAddresses,
+        own: &OwnAddresses,
         listener: &TcpListener,
         machine: String,
-    ) -> Result<Option<String>, Status> {
+    ) -> Result<Option<GreetResponse>, Status> {
         let nonce: [u8; 16] = rand::random();
         let request = GreetRequest {
             token: self.token.to_string(),
@@ -58,22 +57,75 @@ impl Contact<'_> {
             greeted = with_deadline(self.remote, client.greet(request)) => greeted,
             never = answer_with(listener, nonce) => match never {},
         };
-        let greeting = match greeted {
-            Ok(greeting) => greeting.into_inner(),
-            Err(status) if status.code() != Code::Unimplemented => return Err(status),
-            Err(_) if own.public.is_none() => return Ok(None),
+        match greeted {
+            Ok(greeting) => Ok(Some(greeting.into_inner())),
+            Err(status) if status.code() != Code::Unimplemented => Err(status),
+            Err(_) if own.public.is_none() => Ok(None),
             Err(_) => {
                 let first = release(PUBLIC_ADDRESSES);
                 let message = format!("a public address needs Weft {first} on every node");
                 let hint = format!("upgrade Weft on the manager at {}", self.remote);
-                return Err(hinted(Code::FailedPrecondition, message, Some(&hint)));
+                Err(hinted(Code::FailedPrecondition, message, Some(&hint)))
             }
-        };
-        let note = settle(own, &greeting)?;
+        }
+    }
+
+    /// Returns an address of a manager in the cluster's IP version, if `own` has the other one.
+    pub(super) async fn in_cluster_family(
+        &self,
+        own: &OwnAddresses,
+        greeting: &GreetResponse,
+    ) -> Option<SocketAddr> {
+        let announced =
+            Vec::from_iter(greeting.managers.iter().filter_map(|it| path(it, &it.addr)));
+        let is_other = |(_, at): &(NodeId, SocketAddr)| at.is_ipv4() != own.local.address.is_ipv4();
+        if !announced.iter().all(is_other) {
+            return None;
+        }
+        let all = [self.resolved(&greeting.managers).await, announced].concat();
+        self.first_answer(all.into_iter().filter(is_other).collect()).await
+    }
+
+    /// Completes `own` with the public address that the manager has reached, and returns notes on
+    /// what the node cannot do.
+    ///
+    /// # Errors
+    /// If the node could not work in its role. The cluster then has no record of it.
+    pub(super) async fn conclude(
+        &self,
+        own: &mut OwnAddresses,
+        greeting: &GreetResponse,
+    ) -> Result<Vec<String>, Status> {
+        let mut notes = Vec::from_iter(settle(own, greeting)?);
+        let is_ipv6 = own.local.data_path.is_ipv6();
+        own.closure.other_family = greeting.data_path_ipv6 == Some(!is_ipv6);
+        if own.closure.other_family {
+            let [ours, theirs] = if is_ipv6 { ["IPv6", "IPv4"] } else { ["IPv4", "IPv6"] };
+            let fact = format!("this node uses {ours}, and the cluster {theirs}");
+            let mut managers = greeting.managers.iter().filter_map(|it| path(it, &it.addr));
+            if greeting.role() == v1::Role::Manager
+                && managers.any(|(_, at)| source_towards(&at).is_none())
+            {
+                let hint = format!("give this host an {theirs} address, or join it as a worker");
+                return Err(hinted(
+                    Code::FailedPrecondition,
+                    format!("{fact}, which a manager needs"),
+                    Some(&hint),
+                ));
+            }
+            notes.push(format!("{fact}; services on unencrypted overlay networks get no tasks here: create networks with --opt encrypted"));
+        }
         let port = self.remote.port();
         own.extra_port = (greeting.extra_port == u32::from(port)).then_some(port);
-        self.reach_a_manager(&greeting.managers, own.extra_port).await?;
-        Ok(note)
+        self.reach_a_manager(&greeting.managers, own).await?;
+        Ok(notes)
+    }
+
+    /// Pairs each manager with each address of what the user has given.
+    async fn resolved(&self, managers: &[v1::ManagerPeer]) -> Vec<(NodeId, SocketAddr)> {
+        let found = self.remote.resolve().await;
+        let ids = managers.iter().filter_map(|peer| peer.node_id.parse::<NodeId>().ok());
+        ids.flat_map(|id| found.iter().map(move |address| (id, *address))).collect()
     }
 
     /// Makes sure that a manager answers at an address that it announces. If none does, the address
@@ -81,17 +133,13 @@ impl Contact<'_> {
     async fn reach_a_manager(
         &self,
         managers: &[v1::ManagerPeer],
-        extra_port: Option<u16>,
+        own: &OwnAddresses,
     ) -> Result<(), Status> {
         let mut announced: Vec<(NodeId, SocketAddr)> = Vec::new();
         for peer in managers {
-            let addresses = [&peer.addr, &peer.private_addr].into_iter();
-            let parsed = |text: &String| {
-                peer.node_id.parse::<NodeId>().ok().zip(text.parse::<SocketAddr>().ok())
-            };
-            announced.extend(addresses.filter_map(parsed));
+            announced.extend(path(peer, &peer.addr).into_iter().chain(other_path(peer, own)));
         }
-        if let Some(port) = extra_port {
+        if let Some(port) = own.extra_port {
             let extra = announced.iter().map(|(id, it)| (*id, SocketAddr::new(it.ip(), port)));
             announced.extend(extra.collect::<Vec<_>>());
         }
@@ -102,11 +150,7 @@ impl Contact<'_> {
         if announced.iter().any(is_known) || self.first_answer(announced).await.is_some() {
             return Ok(());
         }
-        let found = tokio::net::lookup_host((self.remote.host(), self.remote.port())).await;
-        let found: Vec<SocketAddr> = found.into_iter().flatten().collect();
-        let ids = managers.iter().filter_map(|peer| peer.node_id.parse::<NodeId>().ok());
-        let given = ids.flat_map(|id| found.iter().map(move |address| (id, *address))).collect();
-        let adopted = match self.first_answer(given).await {
+        let adopted = match self.first_answer(self.resolved(managers).await).await {
             Some(address) => self.adopt(address).await.map_err(|it| it.message().to_owned()),
             None => Err("it has stopped answering".to_owned()),
         };
@@ -148,6 +192,20 @@ impl Contact<'_> {
         }
         None
     }
+}
+
+fn path(peer: &v1::ManagerPeer, address: &str) -> Option<(NodeId, SocketAddr)> {
+    peer.node_id.parse().ok().zip(address.parse().ok())
+}
+
+/// Returns the address that connections try before the one that a manager announces.
+pub(super) fn other_path(
+    peer: &v1::ManagerPeer,
+    own: &OwnAddresses,
+) -> Option<(NodeId, SocketAddr)> {
+    let second =
+        path(peer, &peer.second_addr).filter(|it| it.1.is_ipv4() == own.local.address.is_ipv4());
+    second.or_else(|| path(peer, &peer.private_addr))
 }
 
 /// Writes `nonce` to each connection, by which the manager recognizes this machine.
@@ -203,7 +261,7 @@ fn settle(own: &mut OwnAddresses, greeting: &GreetResponse) -> Result<Option<Str
         return Err(hinted(Code::FailedPrecondition, message, Some(&remedy)));
     }
     // Plain overlay networks are tested once the node is a member.
-    own.closure = Closure { closed: true, no_vxlan: true };
+    own.closure = Closure { closed: true, no_vxlan: true, ..own.closure };
     let (place, reach) = match translated {
         Some(seen) => (format!("behind NAT at {seen}"), ""),
         None => ("behind a firewall".to_owned(), ", unless their UDP port is open"),

@@ -4,7 +4,9 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use tokio::net::TcpListener;
 use tonic::{Code, Status};
-use weft_identity::{HostPort, Identity, JoinToken, LiveIdentity, NodeKey, bootstrap_channel};
+use weft_identity::{
+    HostPort, Identity, JoinToken, LiveIdentity, NodeKey, Proxy, bootstrap_channel,
+};
 use weft_model::spec::Role;
 use weft_proto::{
     convert::{
@@ -13,18 +15,23 @@ use weft_proto::{
     },
     v1::{
         IssueCertificateRequest, IssueCertificateResponse, JoinRequest, JoinResponse,
-        LeaveClusterRequest, RootCertificateRequest,
+        LeaveClusterRequest, ManagerPeer, RootCertificateRequest,
         dispatcher_service_client::DispatcherServiceClient, join_service_client::JoinServiceClient,
     },
 };
 use weft_worker::cluster::Source;
 
 use super::{
-    Prepared, check_free, deadline::with_deadline, describe, disk_error, greeting::Contact,
-    keep_keys, prepare, save_identity, start::enter,
+    Prepared, check_free,
+    deadline::with_deadline,
+    describe, disk_error,
+    greeting::{Contact, other_path},
+    keep_keys, prepare, save_identity,
+    start::enter,
 };
 use crate::{
     addresses::{self, OwnAddresses, asked},
+    contacts,
     datakeys::DataKeys,
     membership::Member,
     node::Node,
@@ -48,14 +55,13 @@ pub async fn join(node: &Arc<Node>, request: JoinRequest) -> Result<JoinResponse
             "get one on a manager: weft cluster join-token worker|manager",
         )
     })?;
-    let remote: HostPort = request.remote_addr.parse().map_err(|error| {
-        invalid(
-            format!("invalid address {:?}: {error}", request.remote_addr),
-            "give a manager's address as HOST:2377",
-        )
-    })?;
-    let detected = addresses::source_for_manager(&remote).await;
-    let Prepared { mut own, listener } = prepare(node, asked!(request), detected)?;
+    let mut remote = contacts::parse(&request.remote_addr)?;
+    let proxy = contacts::proxy(request.proxy.as_ref(), &remote)?;
+    let mut detected = addresses::source_for_manager(&remote).await;
+    if let (None, Some(proxy)) = (detected, &proxy) {
+        detected = addresses::source_for_manager(&contacts::parse(&proxy.address)?).await;
+    }
+    let Prepared { mut own, mut listener } = prepare(node, asked!(request), detected)?;
     let address = own.local.address;
     if address.ip().is_loopback() {
         return Err(invalid(
@@ -68,8 +74,15 @@ pub async fn join(node: &Arc<Node>, request: JoinRequest) -> Result<JoinResponse
     let csr = key.csr_der().map_err(|error| failed("failed to generate a key", &error))?;
     let channel = bootstrap_channel(&token, &remote);
     let mut client = JoinServiceClient::new(channel.clone());
-    let root = with_deadline(&remote, client.root_certificate(RootCertificateRequest {})).await?;
-    let root = root.into_inner().certificate;
+    Proxy::set(None);
+    let mut root = with_deadline(&remote, client.root_certificate(RootCertificateRequest {})).await;
+    // Many hosts have a proxy only for registries.
+    let proxy = proxy.filter(|_| root.as_ref().is_err_and(|it| it.code() == Code::Unavailable));
+    if proxy.is_some() {
+        Proxy::set(proxy.clone());
+        root = with_deadline(&remote, client.root_certificate(RootCertificateRequest {})).await;
+    }
+    let root = root?.into_inner().certificate;
     // The TLS connection has verified that the manager belongs to the cluster of the token.
     if !token.pins(&root) {
         return Err(invalid(
@@ -78,8 +91,27 @@ pub async fn join(node: &Arc<Node>, request: JoinRequest) -> Result<JoinResponse
             "get a new one on a manager: weft cluster join-token worker|manager",
         ));
     }
-    let contact = Contact { channel, remote: &remote, token: &token };
-    let note = contact.greet(&mut own, &listener, node.machine().to_owned()).await?;
+    let mut contact = Contact { channel, remote: &remote, token: &token };
+    let mut greeting = contact.greet(&own, &listener, node.machine().to_owned()).await?;
+    if let Some(first) = greeting.as_ref().filter(|_| request.advertise_addr.is_empty())
+        && let Some(better) = contact.in_cluster_family(&own, first).await
+        && let Some(source) = addresses::source_towards(&better)
+    {
+        drop(listener);
+        Prepared { own, listener } = prepare(node, asked!(request), Some(source))?;
+        remote = better.into();
+        contact =
+            Contact { channel: bootstrap_channel(&token, &remote), remote: &remote, token: &token };
+        greeting = contact.greet(&own, &listener, node.machine().to_owned()).await?;
+    }
+    let mut notes = Vec::from_iter(
+        proxy
+            .iter()
+            .map(|it| format!("this node reaches the managers through the proxy {}", it.address)),
+    );
+    if let Some(greeting) = &greeting {
+        notes.extend(contact.conclude(&mut own, greeting).await?);
+    }
     let ask = IssueCertificateRequest {
         token: token.to_string(),
         csr,
@@ -90,7 +122,8 @@ pub async fn join(node: &Arc<Node>, request: JoinRequest) -> Result<JoinResponse
     let issued = request_certificate(&mut client, &remote, ask).await?;
     let identity = Identity::from_pem(&issued.certificate, &key.pem(), &root)
         .map_err(|error| failed("the issued certificate is invalid", &error))?;
-    let member = member_of(&issued, own, &remote)?;
+    let member =
+        Member { contacts: vec![request.remote_addr], proxy, ..member_of(&issued, own, &remote)? };
     let (node_id, role, address) = (member.node, member.role, member.announced().address);
     let live = LiveIdentity::new(identity);
     if let Err(status) = become_member(node, member, &live, listener).await {
@@ -112,7 +145,7 @@ pub async fn join(node: &Arc<Node>, request: JoinRequest) -> Result<JoinResponse
         ));
     }
     let role = convert::node::role(role).into();
-    Ok(JoinResponse { node_id: node_id.to_string(), role, warnings, notes: Vec::from_iter(note) })
+    Ok(JoinResponse { node_id: node_id.to_string(), role, warnings, notes })
 }
 
 /// Saves the membership, and returns once the node has its assignments.
@@ -210,12 +243,10 @@ fn member_of(
     if managers.is_empty() {
         managers.extend(remote.socket_addr());
     }
-    let private_paths = issued.managers.iter().filter_map(|peer| {
-        let path = (peer.node_id.parse().ok()?, peer.private_addr.parse().ok()?);
-        Some((peer.addr.parse().ok()?, path))
-    });
+    let path = |peer: &ManagerPeer| Some((peer.addr.parse().ok()?, other_path(peer, &own)?));
+    let private_paths = issued.managers.iter().filter_map(path).collect();
     let node = issued.node_id.parse().map_err(unreadable)?;
     let cluster = issued.cluster_id.parse().map_err(unreadable)?;
     let member = own.member(node, cluster, issued.number, role);
-    Ok(Member { managers, private_paths: private_paths.collect(), ..member })
+    Ok(Member { managers, private_paths, ..member })
 }

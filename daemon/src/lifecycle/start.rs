@@ -16,7 +16,7 @@ use weft_worker::host::facts::FactError;
 use weft_worker::network::tunnel::Streams;
 
 use crate::{
-    Settings, addresses, autolock, callbacks,
+    Settings, addresses, autolock, callbacks, contacts,
     datakeys::KeysError,
     listen::PendingAddresses,
     membership::{Member, MembershipStore, StoredMember},
@@ -124,8 +124,17 @@ pub(super) async fn enter(
         "callbacks",
         callbacks::run(Arc::downgrade(node), Arc::clone(&joined)),
     ));
+    tasks.spawn(vital::endless(
+        "contacts",
+        contacts::run(Arc::downgrade(node), Arc::clone(&joined)),
+    ));
     let streams = Streams::new(&node.settings().run_dir, node.worker().assigned());
-    tasks.spawn(vital::endless("relay streams", streams.keep_open(joined.identity.clone())));
+    let status = node.worker().dataplane_status();
+    let has_detours = move || !status.borrow().steering.detours.is_empty();
+    tasks.spawn(vital::endless(
+        "relay streams",
+        streams.keep_open(joined.identity.clone(), has_detours),
+    ));
     tasks.spawn(vital::endless(
         "root certificates",
         roots::run(Arc::downgrade(node), Arc::clone(&joined)),

@@ -85,6 +85,7 @@ impl Node {
     ) -> Result<Arc<Joined>, facts::FactError> {
         let description =
             self.description(member.local(), member.public, member.closure, Some(&identity))?;
+        weft_identity::Proxy::set(member.proxy.clone());
         identity.use_extra_port(member.extra_port);
         identity.update_private_paths(|paths| {
             paths.clone_from(&member.private_paths);
@@ -141,6 +142,7 @@ async fn refresh_facts(node: std::sync::Weak<Node>, joined: Arc<Joined>) {
         let mut status = node.worker.dataplane_status();
         let ports = status.borrow().unavailable_ports.clone();
         let edge = status.borrow().edge_error.clone();
+        let paths = status.borrow().steering.reports.clone();
         let mut plugins = node.worker.plugins().available();
         node.refresh_description(&joined).await;
         let volumes = node.worker.volumes().clone();
@@ -153,7 +155,10 @@ async fn refresh_facts(node: std::sync::Weak<Node>, joined: Arc<Joined>) {
         let changed = async {
             status
                 .wait_for(|it| {
-                    it.unavailable_ports != ports || it.edge_error != edge || has_other_networks()
+                    it.unavailable_ports != ports
+                        || it.edge_error != edge
+                        || it.steering.reports != paths
+                        || has_other_networks()
                 })
                 .await
                 .is_ok()

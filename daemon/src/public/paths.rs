@@ -104,13 +104,16 @@ fn keep_private_paths(
     items: &BTreeMap<NodeId, AddressItem>,
     targets: &BTreeSet<Target>,
 ) {
-    let own = joined.member().node;
+    let (own, is_ipv4) = (joined.member().node, joined.member().address.is_ipv4());
     let others = items.iter().filter(|(id, _)| **id != own);
     let announced: BTreeSet<_> = others.map(|(_, item)| item.announced.address).collect();
     joined.identity.update_private_paths(|paths| {
         // Raft knows a manager by its former public address for a while.
         paths.retain(|public, (id, _)| items.contains_key(id) && !announced.contains(public));
         paths.extend(targets.iter().map(|(id, private, public)| (*public, (*id, *private))));
+        paths.extend(items.iter().filter_map(|(id, item)| {
+            Some((item.announced.address, (*id, item.second.filter(|it| it.is_ipv4() == is_ipv4)?)))
+        }));
     });
     let (managers, paths) = (node.known_managers(), joined.identity.private_paths());
     let of_managers = managers.iter().filter_map(|public| Some((*public, *paths.get(public)?)));

@@ -83,8 +83,26 @@ async fn ask(
     Ok(reply.map_err(|_| Status::deadline_exceeded("no answer"))??.into_inner())
 }
 
+/// Returns whether a majority of the managers reaches this node at `address`, if it is one of them.
+/// The others could not take a wrong address back without its vote.
+pub async fn keeps_majority(
+    node: &Node,
+    joined: &Joined,
+    former: SocketAddr,
+    address: SocketAddr,
+) -> bool {
+    let Some((own, state)) = node.manager().map(|it| (it.node(), it.view())) else { return true };
+    if state.node(own).is_none_or(|own| own.description.address == address) {
+        return true;
+    }
+    let others = state.manager_nodes().filter(|other| other.id != own);
+    let others = Vec::from_iter(others.map(|other| (other.id, other.description.address)));
+    let asked = join_all(others.iter().map(|other| reaches(joined, *other, former, address)));
+    asked.await.into_iter().filter(|reaches| *reaches).count() >= others.len().div_ceil(2)
+}
+
 /// Returns whether another node reaches this one at `address`, which is to replace `former`.
-pub async fn reaches(
+async fn reaches(
     joined: &Joined,
     other: (NodeId, SocketAddr),
     former: SocketAddr,

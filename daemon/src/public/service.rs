@@ -27,7 +27,7 @@ use weft_proto::{
 
 use super::{ANSWER, announce, answers};
 use crate::{
-    addresses,
+    addresses, contacts,
     node::Node,
     refusal::{failed, not_a_member},
 };
@@ -80,6 +80,11 @@ impl AddressService for AddressApi {
             supports_public: state.supports(PUBLIC_ADDRESSES),
             addr_taken: holder.is_some() || state.removed_nodes().any(|node| node.address == own),
             extra_port: self.node()?.settings().extra_port.map_or(0, u32::from),
+            data_path_ipv6: (state
+                .manager_nodes()
+                .filter(|it| !it.description.no_vxlan)
+                .min_by_key(|it| it.number))
+            .map(|it| it.description.data_path.is_ipv6()),
             holder_connected: holder.is_some_and(|node| node.in_touch()),
         }))
     }
@@ -99,11 +104,11 @@ impl AddressService for AddressApi {
         let obstacle = match member.public.address {
             Some(public) if public == address => None,
             Some(public) => Some(format!("the manager's public address is {public}")),
-            None if addresses::is_own(address.ip())? => {
-                Some(format!("{} is on another interface of the manager", address.ip()))
-            }
             None if address.is_ipv4() != member.address.is_ipv4() => {
                 Some(format!("{} is of another IP version", address.ip()))
+            }
+            None if addresses::is_own(address.ip())? => {
+                Some(format!("{} is on another interface of the manager", address.ip()))
             }
             None if !manager.view().supports(PUBLIC_ADDRESSES) => {
                 let first = release(PUBLIC_ADDRESSES);
@@ -141,6 +146,14 @@ impl AddressService for AddressApi {
             (reply.answers_at_addr, reply.answers_at_source) = tokio::join!(
                 answers(&joined.identity, announced, caller),
                 answers(&joined.identity, SocketAddr::new(source, announced.port()), caller),
+            );
+        }
+        if reply.answers_at_source && !reply.answers_at_addr {
+            contacts::note_manager(
+                &*self.node()?,
+                &joined,
+                caller,
+                SocketAddr::new(source, announced.port()),
             );
         }
         Ok(Response::new(reply))

@@ -49,6 +49,16 @@ impl Proxies {
     }
 }
 
+/// Returns the `HOST:PORT` and the authorization of the plain HTTP proxy that the environment names
+/// for TLS connections to another `HOST:PORT`.
+pub fn tunnel_for(address: &str) -> Option<(String, String)> {
+    let proxies = Proxies::new(|name| std::env::var(name).ok());
+    let proxy = proxies.find(&format!("https://{address}").parse().ok()?)?;
+    let uri = Some(proxy.uri()).filter(|it| it.scheme_str() == Some("http"))?;
+    let login = proxy.basic_auth().and_then(|it| it.to_str().ok()).unwrap_or_default();
+    Some((format!("{}:{}", uri.host()?, url::port(uri)), login.to_owned()))
+}
+
 /// Whether an entry of `NO_PROXY` applies to a host and port.
 fn covers(entry: &str, name: &str, port: u16) -> bool {
     if entry == "*" {

@@ -7,8 +7,8 @@ use std::{collections::BTreeMap, mem};
 use serde::Serialize;
 use serde_json::Value;
 use weft_model::{
-    Service, State, Task,
-    object::Slot,
+    AttachmentId, Service, State, Task,
+    object::{Holder, Slot},
     spec::{ContainerSpec, Field, HOSTNAME_MAX, Invalid, Mount, ServiceSpec, check_volume_name},
 };
 use weft_template::{Spent, Template, TemplateError};
@@ -157,6 +157,13 @@ pub fn expanded(task: &Task, state: &State) -> Result<Option<ContainerSpec>, Inv
     let mut container = ContainerSpec::clone(&task.container);
     expand_container(&mut container, &values(task, state))?;
     Ok(Some(container))
+}
+
+/// Returns the host name of the task that holds an attachment, if it comes from a template.
+pub fn hostname_at(attachment: AttachmentId, state: &State) -> Option<String> {
+    let Holder::Task(task) = state.attachment(attachment)?.holder else { return None };
+    let task = state.task(task).filter(|it| !it.container.hostname_template.is_empty())?;
+    Some(expanded(task, state).ok()??.hostname)
 }
 
 fn is_expandable(container: &ContainerSpec) -> bool {

@@ -8,7 +8,7 @@ use std::{
 };
 
 use futures::future::join_all;
-use tonic::{Request, Response};
+use tonic::{Request, Response, Status};
 use weft_identity::wireguard::{encode, public_key};
 use weft_model::{Command, NodeId, State, object::ExternalAttachment};
 use weft_proto::{
@@ -33,14 +33,7 @@ impl DeviceService for Api {
     async fn add(&self, request: Request<v1::AddDeviceRequest>) -> Answer<v1::AddDeviceResponse> {
         let (manager, asked) = (self.manager()?, origin_of(&request)?.asked);
         let id = add::store(&manager, request.get_ref(), asked).await?;
-        let state = manager.view();
-        let added = resolve::device(&state, &id)?;
-        let device = shown(&manager, &state, &added, &[(added.node, BTreeMap::new())].into());
-        let node = state.node(added.node).map(|it| &it.description);
-        let warnings = Vec::from_iter(node.filter(|it| !it.input_firewall.is_empty()).map(|it| {
-            let (port, name, firewall) = (device.gateway_port, &it.hostname, &it.input_firewall);
-            format!("{firewall} on {name} must let {port}/udp in")
-        }));
+        let (device, warnings) = stored(&manager, &id)?;
         Ok(Response::new(v1::AddDeviceResponse { device: Some(device), warnings }))
     }
 
@@ -70,6 +63,16 @@ impl DeviceService for Api {
         Ok(Response::new(v1::GetDeviceResponse { device }))
     }
 
+    async fn update(
+        &self,
+        request: Request<v1::UpdateDeviceRequest>,
+    ) -> Answer<v1::UpdateDeviceResponse> {
+        let (manager, asked) = (self.manager()?, origin_of(&request)?.asked);
+        let id = add::update(&manager, request.get_ref(), asked).await?;
+        let (device, warnings) = stored(&manager, &id)?;
+        Ok(Response::new(v1::UpdateDeviceResponse { device: Some(device), warnings }))
+    }
+
     async fn remove(
         &self,
         request: Request<v1::RemoveDeviceRequest>,
@@ -80,6 +83,19 @@ impl DeviceService for Api {
         });
         Ok(Response::new(v1::RemoveDeviceResponse { id: decided.await?.0 }))
     }
+}
+
+/// Returns a device that has just got its gateway, with warnings about that node.
+fn stored(manager: &Manager, id: &str) -> Result<(v1::Device, Vec<String>), Status> {
+    let state = manager.view();
+    let added = resolve::device(&state, id)?;
+    let device = shown(manager, &state, &added, &[(added.node, BTreeMap::new())].into());
+    let node = state.node(added.node).map(|it| &it.description);
+    let warnings = Vec::from_iter(node.filter(|it| !it.input_firewall.is_empty()).map(|it| {
+        let (port, name, firewall) = (device.gateway_port, &it.hostname, &it.input_firewall);
+        format!("{firewall} on {name} must let {port}/udp in")
+    }));
+    Ok((device, warnings))
 }
 
 async fn reports(manager: &Manager, state: &State, gateways: BTreeSet<NodeId>) -> Reports {

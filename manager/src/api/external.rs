@@ -6,7 +6,8 @@ use tonic::{Code, Status};
 use weft_model::{
     AttachmentId, Command, Named, Network, NodeId, Rejected, State,
     command::NewExternalAttachment,
-    spec::{Field, Invalid, check_name},
+    schema::Level,
+    spec::{Field, HOSTNAME_MAX, Invalid, check_name},
 };
 use weft_proto::{
     convert::status::{hinted, invalid, refused},
@@ -19,6 +20,9 @@ use crate::{
     resolve,
     shared::{Granted, parse_request_id},
 };
+
+/// Level from which attachments have host names.
+const HOST_NAMES: Level = 3;
 
 /// Chooses the addresses and writes the attachment. Its ID is also the request ID, so that a retry
 /// gets the first answer.
@@ -54,6 +58,7 @@ pub(crate) async fn attach(
             node,
             name: request.name.clone(),
             aliases: request.aliases.clone(),
+            hostname: hostname(state, request),
             service,
             addresses: given.clone(),
         };
@@ -76,6 +81,15 @@ pub(crate) async fn attach(
         manager.decide(name, |state, _| choice(state, &granted)).await.map(drop)
     };
     manager.core.with_addresses(&networks, &given, decide).await
+}
+
+/// Returns the host name to store. It raises the level, so one that DNS would not use is left out.
+fn hostname(state: &State, request: &AttachForeignRequest) -> String {
+    let name = &request.hostname;
+    let is_known =
+        request.aliases.iter().chain([&request.name]).any(|it| it.eq_ignore_ascii_case(name));
+    let is_label = (1..=HOSTNAME_MAX).contains(&name.len()) && !name.contains('.');
+    if is_label && !is_known && state.supports(HOST_NAMES) { name.clone() } else { String::new() }
 }
 
 /// Managers of 0.1.0 do not reserve addresses outside `--ip-range`, so with one of them the

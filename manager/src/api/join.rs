@@ -124,6 +124,7 @@ pub fn manager_peers(state: &State) -> Vec<ManagerPeer> {
         node_id: node.id.to_string(),
         addr: node.description.address.to_string(),
         private_addr: private_addr(&node.description),
+        second_addr: node.description.second().map(|it| it.to_string()).unwrap_or_default(),
     });
     peers.collect()
 }

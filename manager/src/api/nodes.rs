@@ -159,7 +159,13 @@ impl NodeService for Api {
         let asked = origin_of(&request)?.asked;
         let state = manager.current().await?;
         let node = resolve::node(&state, &request.get_ref().node, asked)?;
-        links(&manager, &node, request.get_ref().measure).await.map(Response::new)
+        let mut links = links(&manager, &node, request.get_ref().measure).await?;
+        for peer in &mut links.plain_peers {
+            if let Some(other) = peer.node_id.parse().ok().and_then(|id| state.node(id)) {
+                peer.hostname.clone_from(&other.description.hostname);
+            }
+        }
+        Ok(Response::new(links))
     }
 }
 

@@ -8,6 +8,7 @@ use std::{
 };
 
 use tokio::time::Instant;
+use weft_manager_controller::templates;
 use weft_model::{
     Change, NetworkId, NodeId, State,
     assignments::{Group, Item, Key, ServiceGroups, ServiceItems, ServiceLabels},
@@ -131,6 +132,15 @@ impl Seen {
                     && old.members == new.members
                 {
                     new.members = Arc::clone(&old.members);
+                }
+                if let (Key::Endpoint(id), Item::Endpoint(new)) = (key, &mut item)
+                    && new.hostname.is_empty()
+                {
+                    // A container keeps its host name, so a template is expanded once.
+                    new.hostname = match old.map(|it| &it.item) {
+                        Some(Item::Endpoint(old)) => old.hostname.clone(),
+                        _ => templates::hostname_at(id, &self.state).unwrap_or_default(),
+                    };
                 }
                 let same = old.filter(|old| old.item == item).cloned();
                 (key, same.unwrap_or_else(|| Arc::new(SharedItem::new(key, item))))

@@ -6,7 +6,11 @@ use std::{
 };
 
 use tokio::time::Instant;
-use weft_model::{Command, Node, NodeId, State, object::NodeState};
+use weft_model::{
+    Command, Node, NodeId, State,
+    object::NodeState,
+    spec::{Availability, Role},
+};
 
 use super::stopped::{STOPPED, has_members, mark};
 
@@ -15,6 +19,11 @@ const NO_HEARTBEAT: &str = "no heartbeat";
 
 /// Time that a new leader may need to take up the session of one node.
 const PER_SESSION: Duration = Duration::from_millis(10);
+
+/// Time for which managers that could run the tasks themselves assume that they are cut off.
+const CUT_OFF: Duration = Duration::from_secs(300);
+/// Time for the other workers once the first is back. Their attempts take up to 7 seconds each.
+const RETURN: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Debug)]
 pub struct Liveness {
@@ -28,6 +37,8 @@ pub struct Liveness {
     arrived: usize,
     /// Time until which nodes were still arriving. Their queue is no failure of those that wait.
     busy_until: Option<Instant>,
+    /// Workers that have all fallen silent together, and the time before which each is not down.
+    spared: BTreeMap<NodeId, Instant>,
     /// Numbers of the managers that do not answer Raft messages.
     pub unreachable: BTreeSet<u64>,
     /// Nodes whose last heartbeat was the report that their daemon is stopped.
@@ -47,8 +58,8 @@ impl Liveness {
     /// Starts with a new leader: a node is silent after `silent`, and down after `down` unless it
     /// has a time of its own.
     pub fn new(silent: Duration, down: Duration) -> Self {
-        let (known, began, arrived, busy_until, unreachable, stopped) = Default::default();
-        Self { silent, down, known, began, arrived, busy_until, unreachable, stopped }
+        let (known, began, arrived, busy_until, spared, unreachable, stopped) = Default::default();
+        Self { silent, down, known, began, arrived, busy_until, spared, unreachable, stopped }
     }
 
     pub fn step(
@@ -66,6 +77,7 @@ impl Liveness {
         if arrived > std::mem::replace(&mut self.arrived, arrived) && now < limit {
             self.busy_until = Some(now);
         }
+        self.suspect_own_line(state, heard, began, now);
         let mut verdict = Verdict::default();
         for node in state.nodes() {
             let known = *self.known.entry(node.id).or_insert(now);
@@ -86,6 +98,37 @@ impl Liveness {
             verdict.wake_at = verdict.wake_at.into_iter().chain(until).min();
         }
         verdict
+    }
+
+    /// One line of the managers fails more often than all workers at once.
+    fn suspect_own_line(
+        &mut self,
+        state: &State,
+        heard: &BTreeMap<NodeId, Instant>,
+        began: Instant,
+        now: Instant,
+    ) {
+        let last = |id: &NodeId| heard.get(id).map_or(began, |at| began.max(*at));
+        let workers = || state.nodes().filter(|it| it.spec.role == Role::Worker);
+        let Some(latest) = workers().map(|it| last(&it.id)).max() else { return };
+        if now < latest + self.silent {
+            return self.spared.retain(|id, until| {
+                *until = (now + RETURN).min(*until);
+                now >= last(id) + self.silent
+            });
+        }
+        let is_unexplained = |it: &Node| {
+            it.state != NodeState::Down && !it.is_stopped() && it.spec.down_after.is_none()
+        };
+        let together = Vec::from_iter(
+            workers().filter(|it| is_unexplained(it) && last(&it.id) + self.silent > latest),
+        );
+        if together.len() > 1 {
+            let has_room =
+                state.manager_nodes().any(|it| it.spec.availability == Availability::Active);
+            let until = if has_room { latest } else { now } + CUT_OFF;
+            self.spared.extend(together.iter().map(|it| (it.id, until)));
+        }
     }
 
     /// Returns the new state of a node, if it is known, and when to check it again.
@@ -109,7 +152,8 @@ impl Liveness {
         let known = if on_the_way { known + self.silent } else { known };
         let last = heard.map_or(known, |heard| heard.max(known));
         let away = now.saturating_duration_since(last);
-        let down = node.spec.down_after.unwrap_or(self.down);
+        let spared = self.spared.get(&node.id).map(|until| until.saturating_duration_since(last));
+        let down = node.spec.down_after.unwrap_or(self.down.max(spared.unwrap_or_default()));
         if away >= down {
             let why = if node.is_stopped() { STOPPED } else { NO_HEARTBEAT };
             return (Some((NodeState::Down, why.to_owned())), None);

@@ -62,6 +62,7 @@ requests!(
     StartMoveRequest,
     UnlockKeyRequest,
     UpdateClusterRequest,
+    UpdateDeviceRequest,
     UpdateNodeRequest,
     UpdateSecretRequest,
     UpdateServiceRequest,

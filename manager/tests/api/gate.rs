@@ -72,7 +72,10 @@ fn methods() -> BTreeSet<(String, Shape)> {
 fn allowed(path: &str) -> &'static str {
     let (service, method) = path[1..].split_once('/').unwrap();
     match (service, method) {
-        ("weft.v1.ClusterService", "Init" | "Join" | "Leave" | "Backup" | "Restore" | "Unlock")
+        (
+            "weft.v1.ClusterService",
+            "Init" | "Join" | "Leave" | "Backup" | "Restore" | "Unlock" | "Reconnect",
+        )
         | ("weft.v1.AttachmentService" | "weft.v1.LocalFaultService", _)
         | ("weft.v1.AgentService", "Doctor") => "L",
         ("weft.v1.AgentService", "Links" | "Probe") => "LM",
@@ -196,6 +199,7 @@ impl Members {
             node: id,
             name: "probe".into(),
             aliases: Vec::new(),
+            hostname: String::new(),
             service: None,
             addresses: vec!["10.0.1.9".parse().unwrap()],
         };

@@ -56,6 +56,7 @@ async fn attach(manager: &Node, node: &Node, network: NetworkId) {
         node: node.id,
         name: format!("on-{}", node.description.hostname),
         aliases: Vec::new(),
+        hostname: String::new(),
         service: None,
         addresses: state.choose_addresses(network).unwrap(),
     };

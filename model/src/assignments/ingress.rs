@@ -37,6 +37,7 @@ impl State {
                     && let Some((task, node)) = self.task(task).zip(self.node(item.node))
                 {
                     item.names.clear();
+                    item.hostname.clear();
                     item.addresses.retain(|it| supports(own, it) && supports(node, it));
                     item.ports = self.ports_of(task, own.id);
                     item.other_subnets = self.overlay_subnets(task);

@@ -16,6 +16,9 @@ pub struct AddressItem {
     pub announced: NodeAddresses,
     #[serde(default, skip_serializing_if = "is_default")]
     pub private: Option<NodeAddresses>,
+    /// Address of the other IP version.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub second: Option<std::net::SocketAddr>,
     /// Whether the receiving node uses the private addresses. Only that node sets it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub near: bool,
@@ -29,14 +32,22 @@ impl AddressItem {
 }
 
 impl State {
-    /// Returns the addresses of all nodes, or of none if no node has a public address.
+    /// Returns the addresses of all nodes, or of none if all have one IP version and none a public address.
     pub(super) fn address_items(&self) -> BTreeMap<NodeId, AddressItem> {
-        if self.nodes().all(|node| node.description.private.is_none()) {
+        let mut all = self.nodes().map(|node| &node.description).peekable();
+        let is_ipv4 = all.peek().is_some_and(|first| first.address.is_ipv4());
+        let is_plain = |it: &crate::object::NodeDescription| {
+            it.address.is_ipv4() == is_ipv4 || !self.supports(super::relays::RELAYS)
+        };
+        if all.all(|it| it.private.is_none() && is_plain(it)) {
             return BTreeMap::new();
         }
         let items = self.nodes().map(|node| {
             let (announced, private) = (node.description.announced(), node.description.private);
-            (node.id, AddressItem { announced, private, near: false })
+            (
+                node.id,
+                AddressItem { announced, private, second: node.description.second(), near: false },
+            )
         });
         items.collect()
     }

@@ -18,11 +18,12 @@ use crate::{
 
 /// Level from which nodes relay for each other.
 pub const RELAYS: Level = 2;
+/// Level from which two open nodes use a relay while the path between them is broken.
+const DETOURS: Level = 3;
 /// Most relays in use. A node registers at all of them, so that any two nodes share one.
 pub const RELAYS_MAX: usize = 8;
 
-/// The part of a node in a cluster with closed nodes. Only relays get it, and nodes that share an
-/// encrypted network with a closed node or are closed themselves.
+/// The part of a node in a cluster that uses relays. Only relays get it, and nodes that may need them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RelayingItem {
     pub own: ReachItem,
@@ -40,6 +41,9 @@ pub struct ReachItem {
     pub keys: Vec<PublicKey>,
     /// The announced addresses, and then the private ones.
     pub addresses: Vec<NodeAddresses>,
+    /// Address of the other IP version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub second: Option<std::net::IpAddr>,
     /// Whether packets that the node has not asked for are lost.
     pub is_closed: bool,
     pub is_relay: bool,
@@ -62,6 +66,7 @@ impl Node {
             engine: tunnel.engine,
             keys: tunnel.keys().iter().map(|key| key.public).collect(),
             addresses: self.description.addresses().collect(),
+            second: self.description.second_address,
             is_closed: self.description.no_vxlan,
             is_relay,
             is_away: matches!(self.state, NodeState::Silent | NodeState::Down),
@@ -70,15 +75,26 @@ impl Node {
 }
 
 impl State {
-    /// Returns whether some node needs relays, and all nodes support them.
+    /// Returns whether some node may need relays, and all nodes support them.
     pub fn uses_relays(&self) -> bool {
-        self.nodes_without_vxlan().next().is_some() && self.supports(RELAYS)
+        self.nodes_without_vxlan().next().is_some() && self.supports(RELAYS) || self.has_detours()
     }
 
-    /// Returns the relays: first the nodes that were chosen by hand, then the oldest managers.
+    pub(crate) fn has_detours(&self) -> bool {
+        self.nodes().nth(2).is_some()
+            && self.networks().any(|it| it.encrypted)
+            && self.supports(DETOURS)
+    }
+
+    /// Returns the relays: first the nodes that were chosen by hand, then the oldest managers. Workers
+    /// follow unless a node is closed, whose traffic they would carry all the time.
     fn relays(&self) -> BTreeSet<NodeId> {
-        let mut offers = Vec::from_iter(self.nodes().filter(|node| node.offers_relay()));
-        offers.sort_by_key(|node| (node.spec.relay.is_none(), node.number));
+        let all_open = self.nodes_without_vxlan().next().is_none();
+        let stands_by =
+            |node: &Node| all_open && node.spec.relay.is_none() && !node.description.closed;
+        let mut offers =
+            Vec::from_iter(self.nodes().filter(|it| it.offers_relay() || stands_by(it)));
+        offers.sort_by_key(|node| (node.spec.relay.is_none(), !node.offers_relay(), node.number));
         offers.iter().take(RELAYS_MAX).map(|node| node.id).collect()
     }
 
@@ -88,14 +104,14 @@ impl State {
         own: &Node,
         peers: &BTreeSet<NodeId>,
     ) -> Option<Arc<RelayingItem>> {
-        if (peers.is_empty() && !own.offers_relay()) || !self.uses_relays() {
+        if !self.uses_relays() {
             return None;
         }
         let relays = self.relays();
         let is_relay = relays.contains(&own.id);
-        let needs_path = |node: &Node| {
-            peers.contains(&node.id) && (own.description.no_vxlan || node.description.no_vxlan)
-        };
+        let needs_all = own.description.no_vxlan || self.has_detours();
+        let needs_path =
+            |node: &Node| peers.contains(&node.id) && (needs_all || node.description.no_vxlan);
         if !is_relay && !self.nodes().any(|node| needs_path(node)) {
             return None;
         }

@@ -72,6 +72,9 @@ pub struct ExternalAttachment {
     pub name: String,
     /// Further DNS names, which other members may share.
     pub aliases: Vec<String>,
+    /// Host name that was set for a container of `weft run`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub hostname: String,
     pub network: NetworkId,
     pub node: NodeId,
     /// Service whose name also resolves to the namespace, in addition to the service's own tasks.

@@ -137,10 +137,34 @@ pub struct NodeDescription {
     /// Whether the node has seen this cluster come straight from 0.2.0.
     #[serde(default, skip_serializing_if = "is_default")]
     pub from_0_2: bool,
+    /// Whether a closed node was open before.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub was_open: bool,
+    /// Address for the nodes that lack the IP version of the others.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub second_address: Option<IpAddr>,
+    /// At most [`BrokenPath::MAX`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub broken_paths: Vec<BrokenPath>,
     /// Whether the daemon was stopped on purpose and has left its containers running. Releases that
     /// skip this field treat the node as any silent one, so it does not prevent a downgrade.
     #[serde(default, skip_serializing_if = "is_default")]
     pub stopped: bool,
+}
+
+/// A path to tasks on another node that a node's probes do not pass.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BrokenPath {
+    pub peer: NodeId,
+    pub encrypted: bool,
+    /// Whether the packets of the other node arrive, so that this node's are the lost ones.
+    pub outward: bool,
+    /// Whether the traffic passes by a detour.
+    pub detour: bool,
+}
+
+impl BrokenPath {
+    pub const MAX: usize = 32;
 }
 
 impl NodeDescription {
@@ -154,6 +178,11 @@ impl NodeDescription {
     /// Returns the announced and the private addresses.
     pub fn addresses(&self) -> impl Iterator<Item = NodeAddresses> + use<> {
         std::iter::once(self.announced()).chain(self.private)
+    }
+
+    /// Returns the cluster port at [`Self::second_address`].
+    pub fn second(&self) -> Option<SocketAddr> {
+        Some(SocketAddr::new(self.second_address?, self.addresses().last()?.address.port()))
     }
 
     /// Returns the IP addresses of [`Self::addresses`], some of them repeatedly.

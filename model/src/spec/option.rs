@@ -21,6 +21,7 @@ const MACVLAN_MODE: &[&str] = &["mode", "macvlan_mode"];
 const IPVLAN_MODE: &[&str] = &["mode", "ipvlan_mode"];
 const BRIDGE: &[&str] = &["bridge"];
 const ENCRYPTED: &[&str] = &["encrypted"];
+const ROUTERS: &[&str] = &["routers"];
 
 /// How macvlan devices on one parent reach each other.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -77,13 +78,16 @@ enum Kind {
 /// Returns the options of a driver: all names of each, and its type.
 fn known(driver: Driver) -> &'static [(&'static [&'static str], Kind)] {
     match driver {
-        Driver::Overlay => &[(MTU, Kind::Mtu), (ENCRYPTED, Kind::Presence)],
+        Driver::Overlay => {
+            &[(MTU, Kind::Mtu), (ENCRYPTED, Kind::Presence), (ROUTERS, Kind::Presence)]
+        }
         Driver::Bridge => &[
             (NAME, Kind::Device),
             (ICC, Kind::Flag),
             (MASQUERADE, Kind::Flag),
             (HOST_BINDING, Kind::Address),
             (MTU, Kind::Mtu),
+            (ROUTERS, Kind::Presence),
         ],
         Driver::Macvlan => {
             &[(PARENT, Kind::Parent), (MACVLAN_MODE, Kind::MacvlanMode), (MTU, Kind::Mtu)]
@@ -105,6 +109,12 @@ impl NetworkSpec {
     pub fn encrypted(&self) -> Option<bool> {
         let said = self.option_of(Driver::Overlay, ENCRYPTED)?;
         if said.is_empty() { Some(true) } else { flag(said) }
+    }
+
+    /// Returns whether members with `NET_ADMIN` may use any address, if the option is given.
+    pub fn routers(&self) -> Option<bool> {
+        let said = self.option(ROUTERS).filter(|_| self.plugin.is_none())?;
+        Some(flag(said).unwrap_or(said.is_empty()))
     }
 
     /// Returns the requested device name of a bridge network.

@@ -76,6 +76,15 @@ pub const APPARMOR_UNCONFINED: &str = "unconfined";
 pub const APPARMOR_OF_DOCKER: &str = "docker-default";
 
 impl ContainerSpec {
+    pub fn has_net_admin(&self) -> bool {
+        let has = |list: &[String], name: &str| {
+            list.iter().any(|it| it.to_ascii_uppercase().trim_start_matches("CAP_") == name)
+        };
+        self.privileged
+            || has(&self.cap_add, "NET_ADMIN")
+            || has(&self.cap_add, "ALL") && !has(&self.cap_drop, "NET_ADMIN")
+    }
+
     /// The first level whose specs can name an AppArmor profile.
     pub const APPARMOR_LEVEL: crate::schema::Level = 2;
 

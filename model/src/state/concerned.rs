@@ -44,6 +44,8 @@ impl State {
             || services.iter().flat_map(Pair::any).any(|it| !it.spec.routes.is_empty())
             || nodes.iter().any(moved)
             || (nodes.iter().any(reached_otherwise) && (self.uses_relays() || next.uses_relays()))
+            || (!self.changed_networks(next).is_empty()
+                && self.has_detours() != next.has_detours())
             || services.iter().any(renamed)
             || externals.iter().any(|external| external.both().is_none());
         let mut touched = Concerned { all_nodes, ..Concerned::default() };
@@ -134,8 +136,14 @@ impl State {
 /// Returns whether a node was added, removed, or changed in something that all nodes know.
 fn moved(node: &Pair<'_, Node>) -> bool {
     node.both().is_none_or(|(old, new)| {
-        let known =
-            |node: &Node| (node.description.announced(), node.description.private, node.spec.role);
+        let known = |node: &Node| {
+            (
+                node.description.announced(),
+                node.description.private,
+                node.description.second_address,
+                node.spec.role,
+            )
+        };
         known(old) != known(new) || old.description.no_vxlan != new.description.no_vxlan
     })
 }
@@ -143,7 +151,9 @@ fn moved(node: &Pair<'_, Node>) -> bool {
 /// Returns whether a node has changed in something that relays and their users know.
 fn reached_otherwise(node: &Pair<'_, Node>) -> bool {
     node.both().is_none_or(|(old, new)| {
-        let known = |node: &Node| (node.reach(node.offers_relay()), node.spec.relay);
+        let known = |node: &Node| {
+            (node.reach(node.offers_relay()), node.spec.relay, node.description.closed)
+        };
         known(old) != known(new)
             || old.offers_relay() != new.offers_relay()
             || old.description.engine_version != new.description.engine_version

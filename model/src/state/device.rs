@@ -29,10 +29,6 @@ impl State {
         new: &NewExternalAttachment,
         access: &Arc<DeviceAccess>,
     ) -> Result<Applied, Rejected> {
-        let forbidden = |why: String, hint: &str| {
-            let what = format!("device {} cannot be added", new.name);
-            Err(Rejected::Forbidden { what, why, hint: hint.to_owned() })
-        };
         for (other, theirs) in self.devices() {
             if other.name.eq_ignore_ascii_case(&new.name) {
                 let (kind, name) = ("device".to_owned(), other.name.clone());
@@ -40,15 +36,58 @@ impl State {
             }
             if theirs.public_key == access.public_key {
                 let why = format!("device {} has the same key", other.name);
-                return forbidden(why, "use a new key for each device");
+                return forbidden(&new.name, "added", why, "use a new key for each device");
             }
         }
+        self.attach_device(new, access, "added")
+    }
+
+    /// The old gateway may still use the old addresses, so they stay with a removed device of another
+    /// name until that node detaches it.
+    pub(super) fn move_device(
+        &mut self,
+        id: AttachmentId,
+        new: Option<&NewExternalAttachment>,
+        access: &Arc<DeviceAccess>,
+    ) -> Result<Applied, Rejected> {
+        let old = self.external(id).cloned().ok_or_else(|| not_found("device", id.short()))?;
+        if old.wanted_device().is_none() {
+            return forbidden(
+                &old.name,
+                "moved",
+                "it is being removed".to_owned(),
+                "weft device ls",
+            );
+        }
+        let Some(new) = new else {
+            self.change_external(id, |external| external.device = Some(Arc::clone(access)));
+            return Ok(Applied::of(id));
+        };
+        let mut next = self.clone();
+        next.remove_device(id)?;
+        next.change_external(id, |it| it.name = format!("{:.50}-{}", old.name, id.short()));
+        let applied = next.attach_device(new, access, "moved")?;
+        *self = next;
+        Ok(applied)
+    }
+
+    fn attach_device(
+        &mut self,
+        new: &NewExternalAttachment,
+        access: &Arc<DeviceAccess>,
+        verb: &str,
+    ) -> Result<Applied, Rejected> {
         if self.gateway_of(new.node).is_some_and(|gateway| gateway != access.gateway) {
-            return forbidden("the key of its gateway has changed".to_owned(), "try again");
+            return forbidden(
+                &new.name,
+                verb,
+                "the key of its gateway has changed".to_owned(),
+                "try again",
+            );
         }
         if self.devices().filter(|(it, _)| it.node == new.node).count() >= DEVICES_MAX {
             let why = format!("its gateway has the maximum of {DEVICES_MAX} devices");
-            return forbidden(why, "choose another node with --gateway");
+            return forbidden(&new.name, verb, why, "choose another node with --gateway");
         }
         self.attach_external(new, Some(Arc::clone(access)))
     }
@@ -60,4 +99,9 @@ impl State {
         self.change_external(id, |external| external.device = Some(access));
         Ok(Applied::of(id))
     }
+}
+
+fn forbidden(name: &str, verb: &str, why: String, hint: &str) -> Result<Applied, Rejected> {
+    let what = format!("device {name} cannot be {verb}");
+    Err(Rejected::Forbidden { what, why, hint: hint.to_owned() })
 }

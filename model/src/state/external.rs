@@ -76,6 +76,7 @@ impl State {
             meta: Meta::new(self.now),
             name: new.name.clone(),
             aliases: new.aliases.clone(),
+            hostname: new.hostname.clone(),
             network: new.network,
             node: new.node,
             service: new.service,

@@ -22,6 +22,10 @@ const AFFINITY: Level = 2;
 const PLUGINS: Level = 2;
 /// Level that allows devices.
 const DEVICES: Level = 2;
+/// Level that allows devices to change their gateway.
+const DEVICE_MOVES: Level = 3;
+/// Level that knows the network option `routers`.
+const ROUTERS: Level = 3;
 /// Level that allows secrets and configs.
 const SECRETS: Level = 1;
 /// Level from which an unreachable manager can be demoted however many others are unreachable.
@@ -113,6 +117,15 @@ impl State {
             schema::needs(&proposal.commands).map(|(level, part)| (level, part.to_string()));
         // Each group of checks finds one level, and must not hide a higher one.
         let is_above = |found| named.as_ref().is_some_and(|(level, _)| *level > found);
+        if !is_above(DEVICE_MOVES)
+            && proposal.commands.iter().any(|it| matches!(it, Command::MoveDevice { .. }))
+        {
+            return Some((DEVICE_MOVES, "an update of a device".to_owned()));
+        }
+        let has_routers = |it: &Command| matches!(it, Command::CreateNetwork { spec, .. } | Command::CreatePluginNetwork { spec, .. } if spec.routers().is_some());
+        if !is_above(ROUTERS) && proposal.commands.iter().any(has_routers) {
+            return Some((ROUTERS, "the network option routers".to_owned()));
+        }
         if is_above(2) {
             return named;
         }

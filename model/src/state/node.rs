@@ -338,6 +338,9 @@ fn as_in_0_1_0(description: &NodeDescription) -> NodeDescription {
         disk_full: false,
         asks_for_0_2: None,
         from_0_2: false,
+        was_open: false,
+        second_address: None,
+        broken_paths: Vec::new(),
         stopped: false,
         ..description.clone()
     }

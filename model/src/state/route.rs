@@ -29,7 +29,7 @@ impl Node {
         let label = self.spec.labels.get(Self::EDGE_LABEL);
         label
             .and_then(|it| it.to_ascii_lowercase().parse().ok())
-            .unwrap_or(!self.description.closed)
+            .unwrap_or(!self.description.closed || self.description.was_open)
     }
 }
 
@@ -176,7 +176,11 @@ impl State {
                 let why = format!("service {name} publishes port {port}");
                 return Err(Rejected::Forbidden { what, why, hint });
             }
-            let mut edges = self.nodes().filter(|it| it.is_edge()).map(|it| &it.description);
+            // Managers of 0.3.0 do not know `was_open`, and must come to the same result.
+            let is_known =
+                |it: &Node| !it.description.closed || it.spec.labels.contains_key(Node::EDGE_LABEL);
+            let mut edges =
+                self.nodes().filter(|it| it.is_edge() && is_known(it)).map(|it| &it.description);
             if let Some(node) = edges.find(|it| is_edge(&it.address.port())) {
                 let name = &node.hostname;
                 let hint =

@@ -157,6 +157,7 @@ fn external() -> impl Strategy<Value = Try> {
                 node: node(on),
                 name,
                 aliases: vec![format!("alias{id}")],
+                hostname: String::new(),
                 service: of.map(service),
                 addresses: Vec::new(),
             };
@@ -654,6 +655,7 @@ fn segment_network_has_a_parent_and_no_vni() {
         node: node(0),
         name: "a".into(),
         aliases: vec![],
+        hostname: String::new(),
         service: None,
         addresses: state.choose_addresses(network(1)).unwrap(),
     };

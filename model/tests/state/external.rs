@@ -66,6 +66,7 @@ impl World {
             node: WORKER,
             name: name.to_owned(),
             aliases: Vec::new(),
+            hostname: String::new(),
             service: None,
             addresses: self.state.choose_addresses(OPEN).unwrap_or_default(),
         }

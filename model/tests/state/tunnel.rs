@@ -86,6 +86,7 @@ impl World {
             node: id(node),
             name: format!("a{node}"),
             aliases: Vec::new(),
+            hostname: String::new(),
             service: None,
             addresses: self.state.choose_addresses(NET).unwrap(),
         };

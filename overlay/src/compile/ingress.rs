@@ -25,6 +25,9 @@ pub(super) fn compile(host: &mut Objects, dataplane: &Dataplane) {
         }
     }
     put_all(host, ingress.proxied.map(|address| element(Set::Proxied, vec![address.into()])));
+    for (mac, service) in &ingress.replicas {
+        put(host, entry(Set::Replicas, vec![Field::Mac(*mac)], vec![Field::Number(*service)]));
+    }
     for &task in &ingress.draining {
         put(host, address_in(task, Set::Draining4, Set::Draining6));
     }
@@ -109,6 +112,17 @@ pub(super) fn return_paths(
             let route = Route { table: mark, net, via: Some(via), link, source: None };
             put(inside, Object::Route(route));
         }
+    }
+}
+
+/// Keeps multicast and broadcast on the task's own network. They would follow the default route.
+pub(super) fn group_routes(inside: &mut Objects, port: &Port) {
+    for (first, length) in [([224, 0, 0, 0], 4), ([255; 4], 32)] {
+        let (net, link) = (IpNet::new_assert(IpAddr::from(first), length), port.ifname.clone());
+        put(
+            inside,
+            Object::Route(Route { table: names::MAIN_TABLE, net, via: None, link, source: None }),
+        );
     }
 }
 

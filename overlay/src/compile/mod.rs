@@ -263,7 +263,8 @@ fn network_mtu(dataplane: &Dataplane, key: NetworkKey, facts: Facts) -> u32 {
             mtu::inner(facts.underlay_mtu, vtep, network.mtu_demand())
         }
         Kind::Overlay(Overlay::Encrypted(_)) => {
-            mtu::encrypted(facts.underlay_mtu, vtep, network.mtu_demand())
+            let widest = dataplane.underlay.as_ref().map(|underlay| underlay.widest());
+            mtu::encrypted(facts.underlay_mtu, widest, network.mtu_demand())
         }
         Kind::Bridge(_) | Kind::Ovs(_) => network.mtu.unwrap_or(mtu::ETHERNET),
         Kind::Macvlan(_) | Kind::Ipvlan(_) => network.mtu.unwrap_or(mtu::OF_THE_PARENT),

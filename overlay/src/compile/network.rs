@@ -90,6 +90,14 @@ pub(super) fn compile(
     }
 }
 
+/// A bridge that answers ARP itself also holds back the announcement that an address has moved.
+fn tunnel_port(vni: u32, dataplane: &Dataplane) -> PortFlags {
+    PortFlags {
+        neigh_suppress: !dataplane.with_routers.contains(&NetworkKey::Vni(vni)),
+        ..TUNNEL_PORT
+    }
+}
+
 fn bridge_link(network: &Network, mtu: u32) -> Link {
     let mac = Some(device::gateway_mac(network));
     Link { mac, ..Link::new(LinkKind::Bridge, names::alias(&network.id), mtu) }
@@ -107,14 +115,20 @@ fn vxlan(
     let Some(underlay) = &dataplane.underlay else { return };
     let device = names::vxlan(vni);
     let kind = LinkKind::Vxlan { vni, local: underlay.vtep, port: underlay.port };
-    let (master, port) = (Some(bridge.to_owned()), Some(TUNNEL_PORT));
+    let (master, port) = (Some(bridge.to_owned()), Some(tunnel_port(vni, dataplane)));
     let link = Link { kind, mac: None, master, port, ..like.clone() };
     put(host, Object::Link(device.clone(), link));
-    for Remote { addresses, mac, vtep } in &overlay.remotes {
+    // The kernel refuses the other IP version. Probes report such a node.
+    let fits = |other: &IpAddr| other.is_ipv4() == underlay.vtep.is_ipv4();
+    for Remote { addresses, mac, vtep } in overlay.remotes.iter().filter(|it| fits(&it.vtep)) {
         put_all(host, bridge_entries(bridge, &device, *mac, addresses));
         put(host, Object::Fdb(Fdb::Tunnel { link: device.clone(), mac: *mac, dst: *vtep }));
     }
-    let copies = overlay.peers.iter().map(|dst| Fdb::Copy { link: device.clone(), dst: *dst });
+    let copies = overlay
+        .peers
+        .iter()
+        .filter(|it| fits(it))
+        .map(|dst| Fdb::Copy { link: device.clone(), dst: *dst });
     put_all(host, copies.map(Object::Fdb));
 }
 
@@ -129,7 +143,7 @@ fn encrypted(
 ) {
     let Some(way) = &dataplane.tunnel else { return };
     let device = names::vxlan(vni);
-    let (master, port) = (Some(bridge.to_owned()), Some(TUNNEL_PORT));
+    let (master, port) = (Some(bridge.to_owned()), Some(tunnel_port(vni, dataplane)));
     let link = Link { kind: tunnel::port(vni, way), mac: None, master, port, ..like.clone() };
     put(host, Object::Link(device.clone(), link));
     for (mac, member) in members {

@@ -75,6 +75,23 @@ pub(super) fn outside(
             let link = Link { master: Some(bridge.clone()), port: Some(flags), ..veth };
             put(host, Object::Link(outer.clone(), link));
             bridge_port(host, &outer, &bridge, network, port);
+            if dataplane.with_routers.contains(on) && dataplane.administered.contains(key) {
+                put(host, element(Set::Routers, vec![Field::Name(outer.clone())]));
+            }
+            if let Some(service) = dataplane
+                .ingress
+                .replicas
+                .get(&port.mac)
+                .filter(|_| dataplane.ingress.networks.contains_key(on))
+            {
+                put(
+                    host,
+                    element(
+                        Set::ReplicaPorts,
+                        vec![Field::Name(outer.clone()), Field::Number(*service)],
+                    ),
+                );
+            }
         }
         if device::borrowed(network).is_none() {
             neighbours(host, &bridge, port, unrouted::is_unrouted(*on, network, dataplane));
@@ -127,6 +144,12 @@ pub(super) fn inside(key: &str, sandbox: &Sandbox, dataplane: &Dataplane, facts:
         if port.addresses.iter().any(|net| net.addr().is_ipv6()) {
             put(&mut inside, setting("net/ipv6/conf/lo/disable_ipv6", "0"));
         }
+    }
+    let (exposed, others): (Vec<(_, &Network, _)>, _) = by_rank(sandbox, dataplane)
+        .into_iter()
+        .partition(|it| dataplane.ingress.networks.contains_key(&it.0));
+    if let Some((_, _, port)) = exposed.first().and(others.iter().min_by_key(|it| it.1.internal)) {
+        ingress::group_routes(&mut inside, port);
     }
     super::put_all(&mut inside, vip::draining(sandbox, dataplane).map(vip::draining_element));
     if let Some(on_demand) = dataplane.on_demand.get(key) {

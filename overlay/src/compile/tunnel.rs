@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use ipnet::{IpNet, Ipv4Net};
-use weft_wireguard::paths::{self, Paths, Usage};
+use weft_wireguard::paths::{self, Paths};
 use weft_wireguard::{Config, Identity, Member};
 
-use super::{Facts, element, put_all};
+use super::{Facts, by_family, element, put_all};
 use crate::dataplane::{Dataplane, Network, NetworkKey, Overlay, Tunnel, WireguardBackend};
 use crate::kernel::state::{
     Fdb, Field, Integrity, Link, LinkKind, Object, Objects, Peer, Route, Secret, Set, Table, put,
@@ -155,8 +155,7 @@ fn device(
         put(inside, Object::Secret(Secret { link, key, port: *port }));
     }
     for (number, node) in &tunnel.nodes {
-        let paths =
-            paths.filter(|it| it.peers.get(number).is_some_and(|it| it.usage != Usage::Never));
+        let paths = paths.filter(|it| it.peers.get(number).is_some_and(|it| it.usage.is_detour()));
         for key in &node.identities {
             let direct = key.ports.first().map(|port| SocketAddr::new(node.endpoint, *port));
             let endpoint = paths.map(|it| (paths::detour(key.address), it.port).into()).or(direct);
@@ -184,11 +183,24 @@ fn route(to: Ipv4Addr, source: &Identity) -> Object {
     })
 }
 
-/// Returns the elements that bind each remote MAC to its node, with any of the node's keys. Frames
+/// Returns the elements that bind each remote MAC to its addresses and node, with any of the node's keys. Frames
 /// from unknown interfaces are counted separately from frames of networks that are not shared.
 fn senders(inside: &mut Objects, tunnel: &Tunnel, networks: &Networks<'_>) {
     for (vni, members) in networks {
         for (mac, member) in *members {
+            for &address in &member.addresses {
+                let (vni, mac) = (Field::Vni(*vni), Field::Mac(*mac));
+                put(
+                    inside,
+                    match address {
+                        Member::ANY_SOURCE => element(Set::Forwarders, vec![vni, mac]),
+                        _ => element(
+                            by_family(address, Set::Owners4, Set::Owners6),
+                            vec![vni, mac, address.into()],
+                        ),
+                    },
+                );
+            }
             let keys = tunnel.nodes.get(&member.node).map(|node| node.identities.iter());
             for key in keys.into_iter().flatten() {
                 let fields = vec![Field::V4(key.address), Field::Vni(*vni)];

@@ -19,6 +19,9 @@ pub struct Ingress {
     /// Unused IPv4 address of one of the networks, at which the host itself reaches all ports. The
     /// proxy for loopback clients connects to it.
     pub proxied: Option<IpAddr>,
+    /// Tasks that reach those with the same number on these networks too. Many programs tell their
+    /// peers the address that has the default route.
+    pub replicas: BTreeMap<crate::Mac, u32>,
     /// IPv4 subnets of the other overlays of the tasks.
     pub task_subnets: BTreeSet<IpNet>,
 }

@@ -57,9 +57,9 @@ impl Departed {
         let (destination, udp_port) =
             (entry.destination, entry.port(Protocol::Udp, CTA_PROTO_DST_PORT));
         let bound = |(host, port): &(IpAddr, u16)| {
-            let address = *host == destination
-                || host.is_unspecified() && host.is_ipv4() == destination.is_ipv4();
-            address && self.own.contains(&destination) && udp_port == Some(*port)
+            let is_any = host.is_unspecified() && host.is_ipv4() == destination.is_ipv4();
+            (*host == destination || is_any && self.own.contains(&destination))
+                && udp_port == Some(*port)
         };
         let balanced = |(vip, backend, drains): &(IpAddr, IpAddr, bool)| {
             let translated =

@@ -5,6 +5,7 @@
 //! itself, and limits TCP in both directions. Encrypted networks have [probes of their
 //! own](EncryptedPaths).
 
+pub mod echo;
 mod encrypted;
 mod silent;
 
@@ -103,7 +104,7 @@ impl ProbeReader {
 }
 
 /// The MAC and the addresses of an interface.
-type Interface = (Mac, Vec<IpAddr>);
+pub type Interface = (Mac, Vec<IpAddr>);
 
 /// Returns the interfaces of this node on a network. On an ingress network that is the bridge.
 fn own_interfaces(desired: &Dataplane, key: NetworkKey) -> Vec<Interface> {

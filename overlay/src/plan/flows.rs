@@ -125,5 +125,18 @@ fn bindings(objects: &Objects) -> BTreeMap<(IpAddr, u16), &[Field]> {
         Object::Element(element) => Some((binding(element)?, element.value.as_slice())),
         _ => None,
     });
-    elements.collect()
+    let of = |set| {
+        objects.values().filter_map(move |object| match object {
+            Object::Element(it) if it.set == set => it.key.first(),
+            _ => None,
+        })
+    };
+    // The proxy for loopback clients may have begun a flow while the port had no task.
+    let proxied = of(Set::Proxied).filter_map(Field::address).flat_map(|address| {
+        of(Set::SlotsUdp4).filter_map(move |port| match port {
+            Field::Port(port) => Some(((address, *port), &[][..])),
+            _ => None,
+        })
+    });
+    elements.chain(proxied).collect()
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::compile::{TUNNEL_USERS, Wanted};
 use crate::kernel::KernelError;
-use crate::kernel::state::{Field, Netns, Object, Op};
+use crate::kernel::state::{Fdb, Field, Netns, Object, Op};
 
 #[derive(Clone, Debug, Default)]
 pub struct Report {
@@ -69,6 +69,8 @@ pub(super) fn affected(failed: &[Failure], wanted: &Wanted) -> BTreeMap<String, 
     let shared = |netns: &Netns| matches!(netns, Netns::Host | Netns::Tunnel);
     for failure in failed.iter().filter(|failure| shared(&failure.op.netns)) {
         let names = match &failure.op.object {
+            // These cost only the node that they lead to.
+            Object::Fdb(Fdb::Tunnel { .. } | Fdb::Copy { .. }) | Object::Peer(_) => continue,
             _ if failure.op.netns == Netns::Tunnel => vec![TUNNEL_USERS],
             Object::Namespace | Object::Wire(_) => vec![TUNNEL_USERS],
             Object::Link(name, _) => vec![name.as_str()],

@@ -40,6 +40,7 @@ macro_rules! with_each_engine {
 with_each_engine! {
     members_reach_each_other_without_plain_text_on_the_underlay,
     teardown_leaves_nothing,
+    node_cannot_send_from_foreign_addresses,
     connection_survives_key_rotation,
     tunnel_is_adopted_after_restart,
     traffic_survives_an_unreported_smaller_path_mtu,
@@ -224,6 +225,26 @@ fn members_reach_each_other_without_plain_text_on_the_underlay(engines: [Wiregua
             Some(ip(if v6 { "2001:db8::2" } else { "192.0.2.2" }))
         );
     }
+}
+
+fn node_cannot_send_from_foreign_addresses(engines: [WireguardBackend; 2]) {
+    let (lab, a, b) = pair(engines, false);
+    let _processes = processes(&lab, &engines);
+    lab.settle();
+    until("the first answer", || a.pings("10.1.0.3"));
+    foreign_addresses_do_not_arrive(&lab, &a, &b);
+}
+
+fn foreign_addresses_do_not_arrive(lab: &Lab, a: &Space, b: &Space) {
+    lab.nodes[0].space.sh("nft flush chain bridge weft guard");
+    b.sh("nft 'table inet seen { chain in { type filter hook input priority 0; \
+          ip saddr 10.1.0.99 counter; ip6 saddr fd01::99 counter; }; }'");
+    for (foreign, to) in [("10.1.0.99", "10.1.0.3"), ("fd01::99", "fd01::3")] {
+        assert!(a.reaches(to));
+        a.sh(&format!("ip address add {foreign} dev lo; ping -c 1 -W 1 -I {foreign} {to} | grep '1 packets transmitted'"));
+    }
+    let seen = b.sh("nft list table inet seen");
+    assert_eq!(seen.matches("packets 0 ").count(), 2, "{seen}");
 }
 
 fn teardown_leaves_nothing(engines: [WireguardBackend; 2]) {
@@ -416,10 +437,12 @@ fn encrypted_vxlan_device_sends_only_through_the_tunnel() {
         status.unwrap().unwrap().drops
     };
     assert_eq!(drops(), BTreeMap::new());
+    foreign_addresses_do_not_arrive(&lab, &a, &b);
+    let before = drops()[&Reason::SpoofedSource];
     lab.nodes[1].inside("nft flush set inet weft senders");
     assert!(!a.pings("10.1.0.3"));
     let spoofed = drops();
-    assert!(spoofed[&Reason::SpoofedSource] > 0 && spoofed.len() == 1, "{spoofed:?}");
+    assert!(spoofed[&Reason::SpoofedSource] > before && spoofed.len() == 1, "{spoofed:?}");
     lab.nodes[1].inside("nft flush set inet weft sharers");
     assert!(!a.pings("10.1.0.3"));
     let foreign = drops();

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use crate::{Config, Handover, Status};
 
 /// Protocol version. Changes when an older program could misread a message.
-pub const VERSION: u32 = 1;
+pub const VERSION: u32 = 2;
 
 /// Longest message, in bytes: a configuration of a million interfaces.
 const MAX_MESSAGE: usize = 128 << 20;

@@ -127,7 +127,7 @@ impl Tables {
         let paths = self.config.paths.as_ref()?;
         let usage = paths.peers.get(&node)?.usage;
         let address = SocketAddr::from((paths::detour(identity.address), paths.port));
-        (usage != Usage::Never).then_some((address, usage == Usage::Fallback))
+        usage.is_detour().then_some((address, usage == Usage::Fallback))
     }
 
     pub fn own_of(&self, public: &Key) -> Option<&OwnIdentity> {

@@ -5,6 +5,7 @@ use std::{
     net::SocketAddr,
 };
 
+use weft_model::object::BrokenPath;
 use weft_model::{
     Node, Rotation, Tunnel, WireguardBackend,
     object::{NodeAddresses, NodeDescription, NodePlugin, NodeState, NodeVolumes},
@@ -103,6 +104,7 @@ pub fn node(node: &Node, manager: Option<v1::ManagerStatus>) -> v1::Node {
         closed: description.closed,
         no_vxlan: description.no_vxlan,
         disk_full: description.disk_full,
+        broken_paths: description.broken_paths.iter().map(broken_path).collect(),
         os: description.os.clone(),
         architecture: description.architecture.clone(),
         engine_version: description.engine_version.clone(),
@@ -180,6 +182,9 @@ pub fn description(description: &NodeDescription) -> v1::NodeDescription {
         disk_full,
         asks_for_0_2,
         from_0_2,
+        was_open,
+        second_address,
+        broken_paths,
         // Only the leader sets this.
         stopped: _,
     } = description.clone();
@@ -216,6 +221,9 @@ pub fn description(description: &NodeDescription) -> v1::NodeDescription {
         disk_full,
         asks_for_0_2,
         from_0_2,
+        was_open,
+        second_address: second_address.map(|it| it.to_string()).unwrap_or_default(),
+        broken_paths: broken_paths.iter().map(broken_path).collect(),
     }
 }
 
@@ -260,6 +268,9 @@ pub fn description_of(wire: &v1::NodeDescription) -> Result<NodeDescription, Inv
         disk_full,
         asks_for_0_2,
         from_0_2,
+        was_open,
+        second_address,
+        broken_paths,
     } = wire.clone();
     let clean = hostname.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b));
     if hostname.is_empty() || hostname.len() > HOSTNAME_MAX || !clean {
@@ -327,6 +338,13 @@ pub fn description_of(wire: &v1::NodeDescription) -> Result<NodeDescription, Inv
         disk_full,
         asks_for_0_2,
         from_0_2,
+        was_open,
+        second_address: second_address.parse().ok(),
+        broken_paths: broken_paths
+            .into_iter()
+            .filter_map(broken_path_of)
+            .take(BrokenPath::MAX)
+            .collect(),
         unavailable_ports: ports
             .map(|port| word(Field::UnavailablePort, port))
             .collect::<Result<_, _>>()?,
@@ -355,6 +373,15 @@ fn word(field: Field, text: &str) -> Result<String, Invalid> {
     }
     let reason = format!("must be at most {HOSTNAME_MAX} bytes without control characters");
     Err(Invalid::new(field, text, reason))
+}
+
+fn broken_path(&BrokenPath { peer, encrypted, outward, detour }: &BrokenPath) -> v1::BrokenPath {
+    v1::BrokenPath { peer_id: peer.to_string(), encrypted, outward, detour }
+}
+
+fn broken_path_of(wire: v1::BrokenPath) -> Option<BrokenPath> {
+    let v1::BrokenPath { peer_id, encrypted, outward, detour } = wire;
+    Some(BrokenPath { peer: peer_id.parse().ok()?, encrypted, outward, detour })
 }
 
 #[cfg(test)]
@@ -400,6 +427,14 @@ mod tests {
             disk_full: true,
             asks_for_0_2: Some(false),
             from_0_2: true,
+            was_open: true,
+            second_address: "2001:db8::1".parse().ok(),
+            broken_paths: vec![BrokenPath {
+                peer: weft_model::NodeId::from_bytes([2; 32]),
+                encrypted: true,
+                outward: false,
+                detour: true,
+            }],
             stopped: false,
         }
     }

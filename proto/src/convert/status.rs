@@ -55,7 +55,8 @@ pub fn outcome_unknown(message: impl Into<String>) -> Status {
 
 /// Returns the error for a cluster without a quorum, where an immediate retry does not help.
 pub fn no_quorum(message: impl Into<String>) -> Status {
-    let hint = "start the daemon on these hosts: systemctl start weft; if they are lost for good, on a \
+    let hint = "start the daemon on these hosts: systemctl start weft; if they have new addresses: \
+                weft cluster reconnect HOST:PORT...; if they are lost for good, on a \
                 remaining manager: weft cluster init --force-new-cluster";
     no_quorum_with_hint(message, hint)
 }

@@ -14,6 +14,7 @@ pub mod netns;
 pub mod pebble;
 mod plugin;
 pub mod registry;
+pub(crate) mod request;
 mod rootfs;
 pub mod servers;
 mod shop;

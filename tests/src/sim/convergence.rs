@@ -248,6 +248,7 @@ fn differences(host: &Host, state: &State) -> Vec<String> {
     let mut wanted =
         NetworkView { sandboxes: &local, ..NetworkView::of(&assignments) }.dataplane(&services);
     wanted.tunnel = local_tunnel(host, state).and_then(|tunnel| assignments.tunnel(&tunnel));
+    wanted.paths = local_tunnel(host, state).and_then(|tunnel| assignments.paths(&tunnel));
     let report = driver.reconcile(&wanted, Completeness::Complete, &Scope::Full);
     found.extend(report.executed.iter().map(|op| format!("missing in the kernel: {op}")));
     found

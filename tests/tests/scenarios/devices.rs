@@ -159,6 +159,41 @@ fn device_reaches_only_what_is_allowed_until_it_is_removed() {
     times_out(&peer(&lab, 3, &format!("tcp {} 80", web.address("shop").unwrap())));
     weft(&lab, "service update --force db").ok();
     reaches(&lab, 4, "tasks.db");
+
+    // The phone moves to n2, and back while the daemon of n2 is away.
+    let move_to = |node: &str| {
+        let lines = weft(&lab, &format!("device update --gateway {node} phone")).ok();
+        let (keys, values): (Vec<_>, Vec<_>) =
+            lines.lines().map(|it| it.split_once(" = ").expect("a setting")).unzip();
+        assert_eq!(keys, ["Address", "PublicKey", "Endpoint"]);
+        let (address, key, endpoint) = (values[0].split(',').next().unwrap(), values[1], values[2]);
+        let script = format!(
+            "wg set phone peer $(wg show phone peers) remove
+             wg set phone peer {key} endpoint {endpoint} allowed-ips 10.20.0.0/24,fd20::/64
+             ip addr flush dev phone; for it in {}; do ip addr add $it dev phone; done
+             for it in 10.20.0.0/24 fd20::/64; do ip route replace $it dev phone; done",
+            values[0].replace(',', " ")
+        );
+        lab.host(4).sh(&script).ok();
+        address.to_owned()
+    };
+    let settles = || {
+        eventually("the old gateway confirms", TIMEOUT * 2, || {
+            weft(&lab, "device ls -q").is("phone")
+        });
+        reaches(&lab, 4, "tasks.db");
+    };
+    weft(&lab, "device update --gateway n9 phone").refused(1, &["n9"]);
+    assert_eq!(weft(&lab, "device update --gateway n1 phone").ok(), "");
+    let held = move_to("n2");
+    settles();
+    lab.host(2).stop();
+    assert_ne!(move_to("n1"), held);
+    weft(&lab, "device ls --filter state=removing")
+        .prints(&["phone-", held.trim_end_matches("/32")]);
+    lab.host(2).start();
+    settles();
+
     weft(&lab, "device rm phone").ok();
     eventually("the port is closed", TIMEOUT, || listener(n1).is(""));
     assert_eq!(fs::read_dir(n1.run_dir().join("routers")).unwrap().count(), 0);

@@ -115,10 +115,11 @@ fn faults_of_a_cluster_are_reported_and_fixed() {
     lab.host(2).sh("ip link set eth0 mtu 1500").ok();
     lab.hosts().for_each(has_no_faults);
 
-    // The UDP ports of WireGuard are blocked between two nodes with a common network, so the
-    // handshake fails.
+    // The UDP ports of WireGuard are blocked between two nodes with a common network, and
+    // there is no detour, so the handshake fails.
+    (1..=3).for_each(|n| drop(lab.host(1).cli(&format!("node update --relay=false n{n}")).ok()));
     let block = "nft 'add table netdev wall; add chain netdev wall in { type filter hook ingress device \
-                 eth0 priority 0; }; add rule netdev wall in ip saddr 10.99.0.3 udp dport 51820-51999 drop'";
+                 eth0 priority 0; }; add rule netdev wall in ip saddr 10.99.0.3 udp dport 51819-51999 drop'";
     lab.host(2).sh(block).ok();
     lab.host(2).restart();
     lab.host(2)

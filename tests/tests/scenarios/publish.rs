@@ -91,10 +91,14 @@ fn every_node_answers_and_tasks_see_the_client() {
     for pid in pids.chain(lab.hosts().map(|host| host.holder())) {
         lab.hosts().for_each(|host| drop(tasks_behind(pid, &format!("{}:8080", host.ip()), 2)));
     }
-    // The ingress network does not connect its tasks.
+    // The ingress network does not get around a policy.
     let other = |network| tasks[1].address(network).expect("an address");
     tasks[0].eventually("the overlay connects", 30, |task| task.tcp(&other("shop"), 80));
-    assert!(tasks[0].tcp(&other("ingress"), 80).is_err());
+    weft(&lab, "policy create --network shop --from web --to web --port 81 closed").ok();
+    tasks[0].eventually("the tasks are apart", 30, |task| {
+        task.tcp(&other("ingress"), 80).map_or(Ok(()), Err)
+    });
+    weft(&lab, "policy rm closed").ok();
 
     lab.host(3).sh("nft flush ruleset").ok();
     eventually("the rules are restored", TIMEOUT, || {

@@ -39,8 +39,8 @@ fn container_is_paused_renamed_and_measured() {
     let lab = Lab::alone("pause", 1);
     let host = lab.host(1);
     host.cli("network create shop").ok();
-    let flags = words("--network shop -m 64m -l app=web");
-    lab.run("web", &flags, &["sh", "-c", "while :; do sleep 0.01; done"]);
+    let flags = words("-d --name web --stop-timeout 1 --network shop -m 64m -l app=web");
+    lab.try_run(&flags, &["sh", "-c", "while :; do sleep 0.01; done"]).ok();
     let peer = sleeper(&lab, "peer", "--network shop");
     for line in ["top peer", "container top peer -eo pid,args"] {
         let table = host.cli(line).ok();

@@ -4,10 +4,12 @@
 //! [`draw`] turns a seed into a script, of the lines in [`repertoire`]. [`play`] carries it out in a
 //! [`world`], with [`faults`] and edits of a [`stack`] file. [`records`] and [`settle`] judge, the
 //! latter with the help of [`repair`]. [`shrink`] shortens a script that fails.
+//! [`paths`] cuts links among five hosts instead.
 
 mod coverage;
 mod draw;
 mod faults;
+mod paths;
 mod play;
 mod records;
 mod repair;

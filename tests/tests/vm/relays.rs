@@ -71,3 +71,35 @@ fn wireguard_of_the_kernel_takes_every_path_and_changes_it_without_managers() {
     has_path("home", "direct, punched");
     all_echo("punched");
 }
+
+#[test]
+#[ignore = "soak: emulates machines"]
+fn wireguard_of_the_kernel_takes_a_detour_and_returns() {
+    let (lab, image) = (Lab::new(), tempfile::tempdir().expect("a directory"));
+    fs::copy("/bin/busybox", image.path().join("busybox")).expect("busybox-static");
+    let idle = "command: /busybox sleep 9999, deploy: {mode: global}";
+    lab.write(
+        "shop.yml",
+        &format!("services: {{idle: {{image: 'rootfs:{}', {idle}}}}}", image.path().display()),
+    );
+    let lab = lab.up(&format!(
+        "nodes: {{cloud: {{}}, other: {{}}, vm1: {{vm: {}}}}}\n\
+         cluster: {{encrypt-overlays: true}}\nstacks: {{shop: shop.yml}}",
+        minimal()
+    ));
+    lab.sh("vm1", "weft doctor || true").prints(&["wireguard: kernel"]);
+    lab.sh("cloud", "weft node update --down-after 10m vm1").ok();
+    let address = lab.sh("vm1", "weft exec $(weft ps -q) /busybox hostname -i").ok();
+    let takes = |path: &str| {
+        eventually(path, PATIENCE, || {
+            lab.sh("vm1", "weft node links -f name=other --format {{.Path}}").is(path)?;
+            lab.sh("other", &format!("weft exec $(weft ps -q) /busybox ping -c 1 -W 2 {address}"))
+                .text()
+        })
+    };
+    takes("direct");
+    lab.run(&["cut", "--between", "other", "vm1"]).ok();
+    takes("relay cloud");
+    lab.run(&["heal"]).ok();
+    takes("direct");
+}

@@ -1,4 +1,4 @@
-//! The encrypted links between nodes.
+//! The links between nodes.
 
 use weft_docker_types::json::links;
 use weft_proto::v1::{LinkPath, Node};
@@ -17,11 +17,10 @@ pub(super) async fn page(page: &mut Draft<'_>) {
         page.note(format!("These are the links of {NODES_MAX} nodes, those behind NAT first. The page of each node has its own."));
     }
     table(page, nodes).await;
-    page.note("Two nodes have a link while they share an encrypted network. Plain networks use VXLAN directly.");
+    page.note("Two nodes have a link while they share an overlay network.");
 }
 
-pub(super) async fn table(page: &mut Draft<'_>, mut nodes: Vec<&Node>) {
-    nodes.retain(|node| node.tunnel.is_some());
+pub(super) async fn table(page: &mut Draft<'_>, nodes: Vec<&Node>) {
     let measure = page.cluster.all.nodes.len() <= NODES_MAX;
     let ids = Vec::from_iter(nodes.iter().map(|node| node.id.clone()));
     let answers = page.source.links(ids, measure).await;
@@ -48,6 +47,7 @@ pub(super) async fn table(page: &mut Draft<'_>, mut nodes: Vec<&Node>) {
             ("To", by_id("nodes", &peer.hostname, &peer.node_id)),
             ("Path", text(path).bad_if(is_broken(peer.path(), peer.probed))),
             ("Round trip", text(links::round_trip(peer))),
+            ("Loss", text(links::loss(peer))),
             ("Reason", text(&peer.why)),
         ]
     });

@@ -20,7 +20,11 @@ pub(super) fn findings(cluster: &Snapshot) -> Vec<Finding> {
     let nodes = cluster.overview.nodes.iter().filter_map(nodes::finding);
     let faults = cluster.overview.faults.iter().map(|it| Finding::note(it, "faults", ""));
     let services = services::findings(cluster, &Vec::from_iter(services::all(cluster)));
-    nodes.chain(faults).chain(services).collect()
+    let paths = cluster.overview.paths.iter().map(|it| Finding {
+        what: text(&it.text).to("links", "").bad_if(!it.has_detour),
+        hint: it.hint.clone(),
+    });
+    nodes.chain(paths).chain(faults).chain(services).collect()
 }
 
 pub(super) fn page(page: &mut Draft<'_>) {
@@ -50,8 +54,13 @@ fn map(all: &Overview) -> Block {
         (&it.id, by_name("services", &it.name).bad_if(it.problem.is_some()), it.replicas.as_str())
     });
     let nodes = all.nodes.iter().map(|it| {
-        let note = if it.problem.is_some() { it.state } else { it.role };
-        (&it.id, by_id("nodes", &it.name, &it.id).bad_if(it.problem.is_some()), note)
+        let is_cut = all.paths.iter().any(|path| !path.has_detour && path.nodes.contains(&it.id));
+        let trouble = it.problem.as_ref().map(|_| it.state).or(is_cut.then_some("broken path"));
+        (
+            &it.id,
+            by_id("nodes", &it.name, &it.id).bad_if(trouble.is_some()),
+            trouble.unwrap_or(it.role),
+        )
     });
     let mut addresses = BTreeMap::new();
     let columns = [

@@ -189,6 +189,7 @@ impl<D: Dial> Session<D> {
                     let next = self.description.borrow_and_update().clone();
                     hello.description.volumes.clone_from(&next.volumes);
                     hello.description.local_networks.clone_from(&next.local_networks);
+                    hello.description.broken_paths.clone_from(&next.broken_paths);
                     // These change too often for a new session, which any other change needs.
                     if changed.is_err() || hello.description != next {
                         return Ok(());

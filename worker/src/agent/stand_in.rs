@@ -60,6 +60,8 @@ pub(crate) struct Orders {
     /// See [`LiveIdentity::extra_port`].
     #[serde(default)]
     pub(crate) extra_port: Option<u16>,
+    #[serde(default)]
+    pub(crate) proxy: Option<weft_identity::Proxy>,
     pub(crate) tasks: Vec<TaskId>,
 }
 

@@ -192,7 +192,9 @@ impl AgentService for AgentApi {
 async fn measure(peers: &mut [TunnelPeer]) {
     let address = |peer: &TunnelPeer| {
         let endpoint = peer.endpoint.parse::<SocketAddr>().ok();
-        Some(endpoint.filter(|_| !peer.probed && peer.path() == LinkPath::Direct)?.ip())
+        Some(
+            endpoint.filter(|_| peer.round_trip.is_none() && peer.path() == LinkPath::Direct)?.ip(),
+        )
     };
     let addresses = Vec::from_iter(peers.iter().filter_map(address));
     let times = tokio::task::spawn_blocking(move || ping::round_trips(&addresses)).await;

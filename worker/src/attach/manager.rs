@@ -128,7 +128,15 @@ impl AttachmentManager {
             if first {
                 let AttachmentRequest { network, aliases, service, addresses, .. } = request;
                 let (id, name) = (intent.id.to_string(), intent.name.clone());
-                let ask = AttachForeignRequest { id, network, name, aliases, service, addresses };
+                let ask = AttachForeignRequest {
+                    id,
+                    network,
+                    name,
+                    aliases,
+                    service,
+                    addresses,
+                    hostname: String::new(),
+                };
                 let answer = self.backend.ask(&LeaderRequest::Attach(ask)).await;
                 // If only the answer was lost, a retry may have reported success already.
                 if self.store.get(intent.id).is_none_or(|it| it.phase != Progress::Attached) {

@@ -26,13 +26,14 @@ impl LocalEngine {
         mut wire: v1::EndpointSpec,
         read: impl FnOnce(&v1::EndpointSpec, &State) -> Result<EndpointSpec, Rejected> + Send + 'static,
     ) -> Result<NetworkId, CallError> {
-        let name = known(&self.state(), id)?.spec.name.clone();
+        let (name, hostname) = known(&self.state(), id)
+            .map(|it| (it.spec.name.clone(), it.spec.container.hostname.clone()))?;
         let is_repeated = request.as_ref().is_some_and(|n| self.state().repeated(n).is_some());
         if !is_repeated {
             self.ensure_default_bridge("", std::slice::from_ref(&wire)).await?;
         }
         let asked: &mut [_] = if is_repeated { &mut [] } else { std::slice::from_mut(&mut wire) };
-        let leased = self.lease(&name, asked).await?;
+        let leased = self.lease(&name, &hostname, asked).await?;
         let granted = self.request_addresses(asked, &leased).await?;
         let (attachments, addresses) = (leased.of.clone(), granted.clone());
         let (tell, told) = oneshot::channel();

@@ -50,7 +50,8 @@ impl LocalEngine {
             self.ensure_default_bridge(&wire.network_mode, &wire.networks).await?;
         }
         let asked: &mut [_] = if is_repeated { &mut [] } else { &mut wire.networks };
-        let leased = self.lease(&wire.name.clone(), asked).await?;
+        let hostname = wire.container.as_ref().map_or("", |it| it.hostname.as_str());
+        let leased = self.lease(&wire.name.clone(), hostname, asked).await?;
         let granted = self.request_addresses(asked, &leased).await?;
         let (attachments, addresses) = (leased.of.clone(), granted.clone());
         let merged = prepared.as_ref().map(|now| (now.spec.clone(), now.exposed.clone()));

@@ -54,6 +54,7 @@ impl LocalEngine {
     pub async fn lease<'a>(
         &'a self,
         name: &str,
+        hostname: &str,
         wanted: &mut [EndpointSpec],
     ) -> Result<Leased<'a>, CallError> {
         let mut leased = Leased { local: self, of: BTreeMap::new() };
@@ -66,7 +67,7 @@ impl LocalEngine {
                 own?;
                 continue;
             }
-            match self.lease_named(name, endpoint, own).await {
+            match self.lease_named(name, hostname, endpoint, own).await {
                 Ok(Some((network, attachment))) => {
                     endpoint.network = network.to_string();
                     leased.of.insert(network, attachment);
@@ -86,11 +87,12 @@ impl LocalEngine {
     async fn lease_named(
         &self,
         name: &str,
+        hostname: &str,
         endpoint: &EndpointSpec,
         own: Result<Arc<Network>, Rejected>,
     ) -> Result<Option<(NetworkId, AttachmentId)>, CallError> {
         let word = &endpoint.network;
-        let (network, attachment) = match (self.lease_one(name, endpoint).await, &own) {
+        let (network, attachment) = match (self.lease_one(name, hostname, endpoint).await, &own) {
             (Ok(got), _) => got,
             (Err(CallError::Managers(status)), Ok(_)) if prefers_local(&status, word) => {
                 return Ok(None);
@@ -120,6 +122,7 @@ impl LocalEngine {
     async fn lease_one(
         &self,
         name: &str,
+        hostname: &str,
         endpoint: &EndpointSpec,
     ) -> Result<(NetworkId, AttachmentId), CallError> {
         let attachment = AttachmentId::from_bytes(rand::random());
@@ -127,6 +130,7 @@ impl LocalEngine {
             id: attachment.to_string(),
             network: endpoint.network.clone(),
             name: name.to_owned(),
+            hostname: hostname.to_owned(),
             aliases: endpoint.aliases.clone(),
             service: String::new(),
             addresses: endpoint.addresses.clone(),

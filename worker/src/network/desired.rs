@@ -29,6 +29,7 @@ pub mod own;
 mod paths;
 mod policy;
 mod ports;
+mod probes;
 mod routes;
 mod services;
 mod silent;
@@ -115,6 +116,9 @@ pub struct AssignmentIndex<'a> {
     services: Option<&'a ServiceItems>,
     /// Addresses of the tasks that take part in DNS and VIPs.
     visible: BTreeMap<(ServiceId, NetworkId), near::Backends>,
+    steering: crate::network::reach::Steering,
+    /// Whether a fault between nodes is in force, which a detour would undo.
+    has_node_fault: bool,
 }
 
 impl<'a> AssignmentIndex<'a> {
@@ -138,6 +142,7 @@ impl<'a> AssignmentIndex<'a> {
                 (Key::External(id), Item::External(item)) => {
                     _ = indexed.externals.insert(*id, item)
                 }
+                (Key::Fault(_), Item::Fault(it)) => indexed.has_node_fault |= !it.nodes.is_empty(),
                 (
                     Key::Cluster
                     | Key::Node

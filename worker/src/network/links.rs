@@ -1,8 +1,12 @@
-//! Status of this node's encrypted links.
+//! Status of this node's links.
 
 mod path;
 
-use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    path::PathBuf,
+    sync::{Arc, Mutex},
+};
 
 use tokio::sync::watch;
 use tonic::Status;
@@ -11,22 +15,26 @@ use weft_overlay::{
     Reconciler,
     wireguard::{
         self, PeerStatus, Reason,
-        paths::{Paths, PathsStatus, Usage},
+        paths::{Paths, PathsStatus},
     },
 };
 use weft_proto::v1::{NodeLinksResponse, Relaying, TunnelPeer};
 
 use super::{
     desired::AssignmentIndex,
+    reach::{LinkId, Reach},
     tunnel::{LocalTunnel, streams::engine_status},
 };
-use crate::cluster::Assigned;
+use crate::{cluster::Assigned, mutex::lock};
+
+pub type SharedReach = Arc<Mutex<Reach>>;
 
 /// Source of the status.
 #[derive(Clone)]
 pub struct Links {
     /// Queries the userspace process or the kernel.
     pub kernel: Arc<Reconciler>,
+    pub reach: SharedReach,
     /// This node's end of the tunnel.
     pub end: watch::Receiver<Arc<LocalTunnel>>,
     /// Assignments, which list the other nodes.
@@ -36,10 +44,11 @@ pub struct Links {
 }
 
 impl Links {
-    /// Returns all links and dropped packets; empty on a node without encrypted networks.
+    /// Returns all links and dropped packets.
     pub async fn look(&self) -> Result<NodeLinksResponse, Status> {
         let (_, assignments) = self.assigned.borrow().clone();
-        let indexed = AssignmentIndex::new(&assignments);
+        let reach = lock(&self.reach).clone();
+        let indexed = AssignmentIndex::new(&assignments).steered(reach.steering());
         let end = Arc::clone(&self.end.borrow());
         let (tunnel, paths) = (indexed.tunnel(&end), indexed.paths(&end));
         let mut status = wireguard::Status::default();
@@ -58,18 +67,38 @@ impl Links {
             let seen = status.peers.get(&item.number).cloned().unwrap_or_default();
             let mut peer = peer(*id, &item.hostname, &seen);
             let ends = probing.and_then(|(relaying, paths)| {
-                let is_probed = paths.peers.get(&item.number)?.usage != Usage::Never;
+                let is_probed = paths.peers.get(&item.number)?.usage.is_detour();
                 relaying.nodes.get(id).filter(|_| is_probed).map(|other| (relaying, other))
             });
             match ends {
                 Some(ends) => path::probed(&mut peer, ends, status.path(item.number)),
                 None => path::of_open_nodes(&mut peer, &seen),
             }
+            if peer.probed && peer.why.is_empty() && reach.detours.contains_key(id) {
+                peer.why = "the WireGuard ports do not answer; the relay port does".to_owned();
+            }
+            if let Some(link) = reach.links.get(&LinkId { node: *id, encrypted: true }) {
+                path::add_verdict(&mut peer, link);
+            }
             peer
+        });
+        let port = indexed.cluster.map_or(0, |it| it.data_path_port);
+        let plain = reach.links.iter().filter(|(id, _)| !id.encrypted).filter_map(|(id, link)| {
+            let seen =
+                PeerStatus { endpoint: Some((link.address?, port).into()), ..Default::default() };
+            let mut peer =
+                TunnelPeer { plain: true, ..peer(id.node, &link.address?.to_string(), &seen) };
+            path::add_verdict(&mut peer, link);
+            Some(peer)
         });
         let (peers, seen) = (peers.collect(), status.paths.clone().unwrap_or_default());
         let relaying = probing.map(|(item, paths)| relaying(item, paths, seen));
-        Ok(NodeLinksResponse { peers, drops: drops(&status.drops), relaying })
+        Ok(NodeLinksResponse {
+            peers,
+            drops: drops(&status.drops),
+            relaying,
+            plain_peers: plain.collect(),
+        })
     }
 }
 

@@ -19,6 +19,7 @@ mod errors;
 mod kernel;
 mod paths;
 mod ports;
+mod reach;
 mod repairs;
 mod rounds;
 mod silent;

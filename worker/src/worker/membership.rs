@@ -120,8 +120,16 @@ impl Worker {
         let (extra_port, identity) = (identity.extra_port(), identity.current());
         let identity = [identity.chain_pem(), identity.key_pem(), identity.roots_pem()];
         let (state_dir, boot) = (self.state_dir.clone(), boot.to_owned());
-        let orders =
-            Orders { state_dir, identity, boot, managers, private_paths, extra_port, tasks };
+        let orders = Orders {
+            state_dir,
+            identity,
+            boot,
+            managers,
+            private_paths,
+            extra_port,
+            proxy: weft_identity::Proxy::current(),
+            tasks,
+        };
         if let Err(error) = stand_in::start(run_dir, &orders).await {
             tracing::warn!(%error, "failed to start the stand-in; this node will count as down");
         }
@@ -168,6 +176,15 @@ impl Worker {
         self.session_status.send_modify(|status| {
             let own = status.managers.iter_mut().filter(|manager| **manager == former);
             own.for_each(|manager| *manager = address);
+        });
+    }
+
+    /// Adds an address to try while this node has no session.
+    pub fn manager_found(&self, address: SocketAddr) {
+        self.session_status.send_if_modified(|status| {
+            let is_new = status.manager.is_none() && !status.managers.contains(&address);
+            status.managers.extend(is_new.then_some(address));
+            is_new
         });
     }
 

@@ -28,7 +28,11 @@ use crate::{
     agent::{cache::Cache, report::ReportQueue, run_key::RunKey, tasks},
     containers::context::Context,
     host::resolv_conf::HostResolver,
-    network::{defaults::Defaults, drivers::NetworkDrivers, links::Links},
+    network::{
+        defaults::Defaults,
+        drivers::NetworkDrivers,
+        links::{Links, SharedReach},
+    },
     plugins::{Plugins, volumes::VolumeDrivers},
 };
 
@@ -92,7 +96,7 @@ impl Worker {
         let firewalls = kernel.firewalls();
         let shared_port = kernel.shared_port();
         let run_key = RunKey::open(&config.run_dir, config.encrypt).map_err(StartError::RunKey)?;
-        let link_source = Some((kernel.reconciler(), config.run_dir.clone()));
+        let link_source = Some((kernel.reconciler(), kernel.reach(), config.run_dir.clone()));
         let wireguard = Wireguard { choice, kernel: link_source, run_key };
         Volumes::new(&config.state_dir).remove_leftovers();
         let images = Images::open(&config.state_dir, config.registries.clone())?;
@@ -239,8 +243,13 @@ impl Worker {
         ));
         running
             .spawn(vital::endless("NAT", Arc::clone(&keys).follow_nat(session_status.subscribe())));
-        let links =
-            |(kernel, run_dir)| Links { kernel, end: keys.end(), assigned: told.clone(), run_dir };
+        let links = |(kernel, reach, run_dir)| Links {
+            kernel,
+            reach,
+            end: keys.end(),
+            assigned: told.clone(),
+            run_dir,
+        };
         let links = link_source.map(links);
         running.spawn(vital::endless(
             "tasks",
@@ -273,7 +282,7 @@ impl Worker {
 struct Wireguard {
     choice: Choice,
     /// Source of the links' status, and the run directory.
-    kernel: Option<(Arc<Reconciler>, PathBuf)>,
+    kernel: Option<(Arc<Reconciler>, SharedReach, PathBuf)>,
     run_key: RunKey,
 }
 

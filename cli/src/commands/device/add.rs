@@ -74,7 +74,7 @@ async fn add(
     Ok(())
 }
 
-async fn wait_until_ready(client: &Client, what: &str, device: &v1::Device) -> Result {
+pub(super) async fn wait_until_ready(client: &Client, what: &str, device: &v1::Device) -> Result {
     let is_final = |state| !matches!(state, DeviceState::Unspecified | DeviceState::Pending);
     let found = wait(client, what, &device.id, is_final).await?;
     let status = found.and_then(|it| it.status).unwrap_or_default();

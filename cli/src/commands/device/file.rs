@@ -33,6 +33,12 @@ pub(super) fn text(device: &v1::Device, key: &SecretKey) -> String {
     lines.join("\n")
 }
 
+/// Returns the lines of the file of `new` that the file of `old` lacks.
+pub(super) fn changes(old: &v1::Device, new: &v1::Device) -> Vec<String> {
+    let [old, new] = [old, new].map(|device| text(device, &SecretKey([0; 32])));
+    new.lines().filter(|line| !old.lines().any(|it| it == *line)).map(str::to_owned).collect()
+}
+
 /// A client may take any other search domain for a malformed address, and refuse the file.
 fn is_host_name(name: &str) -> bool {
     name.split('.').all(|label| {

@@ -301,6 +301,9 @@ serve!(ClusterService, fake, {
         state.cluster_updates.push(request);
         UpdateClusterResponse::default()
     }
+    fn reconnect(request: ReconnectRequest) -> ReconnectResponse {
+        unimplemented()?
+    }
     fn unlock(request: UnlockRequest) -> UnlockResponse {
         unimplemented()?
     }

@@ -98,6 +98,7 @@ impl JoinRequest {
         let Self { token, node, managers } = self;
         let ([listen, advertise, data_path], availability) = node.check(report);
         let request = |remote_addr| v1::JoinRequest {
+            proxy: None,
             token: token.clone(),
             remote_addr,
             listen_addr: listen.clone(),

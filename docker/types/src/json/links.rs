@@ -1,4 +1,4 @@
-//! The paths of a node's encrypted links, as a list.
+//! The paths of a node's links, as a list.
 
 use weft_proto::v1::{LinkPath, TunnelPeer};
 
@@ -7,6 +7,13 @@ use crate::row::{Columns, Row};
 
 pub const COLUMNS: Columns = Columns {
     shown: &[("Peer", "PEER"), ("Path", "PATH"), ("RTT", "RTT"), ("Why", "WHY")],
+    more: &[("ID", "ID"), ("Relay", "RELAY"), ("Endpoint", "ENDPOINT"), ("Loss", "LOSS")],
+    id: "ID",
+};
+
+/// The columns of `--all`.
+pub const ALL_COLUMNS: Columns = Columns {
+    shown: &[("Peer", "PEER"), ("Path", "PATH"), ("RTT", "RTT"), ("Loss", "LOSS"), ("Why", "WHY")],
     more: &[("ID", "ID"), ("Relay", "RELAY"), ("Endpoint", "ENDPOINT")],
     id: "ID",
 };
@@ -15,6 +22,7 @@ pub fn row(peer: &TunnelPeer) -> Row {
     Row::new([
         ("Endpoint", peer.endpoint.clone()),
         ("ID", peer.node_id.clone()),
+        ("Loss", loss(peer)),
         ("Path", path(peer).unwrap_or_else(|| "unknown".to_owned())),
         ("Peer", peer.hostname.clone()),
         ("RTT", round_trip(peer)),
@@ -32,7 +40,12 @@ pub fn path(peer: &TunnelPeer) -> Option<String> {
         LinkPath::Punched => "direct, punched".to_owned(),
         LinkPath::Relayed => format!("relay {}", peer.relay),
     };
+    let path = if peer.plain { format!("{path}, plain") } else { path };
     Some(if peer.tls { format!("{path}, TLS") } else { path })
+}
+
+pub fn loss(peer: &TunnelPeer) -> String {
+    peer.loss.map_or("-".to_owned(), |share| format!("{:.0}%", share * 100.0))
 }
 
 pub fn round_trip(peer: &TunnelPeer) -> String {

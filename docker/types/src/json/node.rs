@@ -111,6 +111,8 @@ impl Node {
             closed,
             no_vxlan,
             disk_full,
+            // `weft node links` asks the node itself.
+            broken_paths: _,
             manager,
             tunnel,
             number: _,

@@ -87,6 +87,8 @@ impl Tunnel {
 impl Link {
     fn new(peer: &v1::TunnelPeer) -> Self {
         let v1::TunnelPeer {
+            loss: _,
+            plain: _,
             node_id,
             hostname,
             endpoint,

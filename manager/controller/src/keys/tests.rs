@@ -98,6 +98,7 @@ impl World {
             node: id(number),
             name: format!("a{number}-{to}"),
             aliases: Vec::new(),
+            hostname: String::new(),
             service: None,
             addresses: self.state.choose_addresses(network(to)).unwrap(),
         };

@@ -1,4 +1,4 @@
-//! Validates a new device, and chooses its gateway and addresses.
+//! Validates a new or moved device, and chooses its gateway and addresses.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,7 +9,7 @@ use std::{
 use tonic::Status;
 use weft_identity::wireguard::parse_public;
 use weft_model::{
-    AttachmentId, Command, Network, Node, NodeId, Service, State,
+    AttachmentId, Command, Named, Network, NetworkId, Node, NodeId, Service, State,
     command::NewExternalAttachment,
     object::{DeviceAccess, DeviceGateway, NodeState, SecretKey},
     spec::{Field, Invalid, Protocol},
@@ -51,44 +51,101 @@ pub(super) async fn store(
     let choose = |state: &State, granted: &Granted| -> Result<Command, Status> {
         let network = network(state, &spec.network)?;
         let node = gateway_node(state, &spec, &network, asked)?;
-        let gateway = state.gateway_of(node.id).unwrap_or_else(|| {
-            let port = state.cluster().map_or(WIREGUARD_PORT, |it| it.spec.wireguard_port);
-            DeviceGateway::new(SecretKey(rand::random()), port)
-        });
-        let own = node.description.address.ip().to_string();
-        let endpoint =
-            gateway.endpoint(if spec.endpoint.is_empty() { &own } else { &spec.endpoint });
+        let (gateway, endpoint) = gateway_at(state, &node, &spec)?;
         let access = Arc::new(DeviceAccess {
             public_key,
             allow: allowed(state, &network, &spec.allow)?,
             resolves_all: spec.resolve_all_names,
             expires: (!lifetime.is_zero()).then(|| manager.core.clock.now() + lifetime),
-            endpoint: endpoint.map_err(|error| invalid(&error))?,
+            endpoint,
             gateway,
             removed: false,
         });
-        let given = granted.get(&network.id).map_or(&[][..], Vec::as_slice);
-        let addresses = state.choose_addresses_beside(network.id, given);
-        let external = NewExternalAttachment {
-            id: AttachmentId::from_bytes(rand::random()),
-            network: network.id,
-            node: node.id,
-            name: spec.name.clone(),
-            aliases: Vec::new(),
-            service: None,
-            addresses: addresses.map_err(|error| refused(&error))?,
-        };
+        let external = attachment(state, granted, &network, &node, &spec.name)?;
         Ok(Command::AddDevice { external, access })
     };
-    let (name, choose, stored) = (named(request)?, &choose, &OnceLock::new());
+    let network = network(&*manager.current().await?, &spec.network)?;
+    write(manager, named(request)?, &[network.id], &choose).await
+}
+
+/// Moves the device, and returns the ID that it has then.
+pub(super) async fn update(
+    manager: &Manager,
+    request: &v1::UpdateDeviceRequest,
+    asked: Option<NodeId>,
+) -> Result<String, Status> {
+    let (gateway, endpoint) = (request.gateway.clone(), request.endpoint.clone());
+    let spec = v1::DeviceSpec { gateway, endpoint, ..v1::DeviceSpec::default() };
+    let choose = |state: &State, granted: &Granted| -> Result<Command, Status> {
+        let old = resolve::device(state, &request.device)?;
+        let network = network(state, &old.network.to_string())?;
+        let node = gateway_node(state, &spec, &network, asked)?;
+        let (gateway, endpoint) = gateway_at(state, &node, &spec)?;
+        let kept = old.device.as_deref().ok_or_else(|| Status::internal("not a device"))?;
+        let access = Arc::new(DeviceAccess { gateway, endpoint, ..kept.clone() });
+        let external =
+            (node.id != old.node).then(|| attachment(state, granted, &network, &node, &old.name));
+        Ok(Command::MoveDevice { id: old.id, external: external.transpose()?, access })
+    };
+    // A repeated request may name an ID that is gone.
+    let found = resolve::device(&*manager.current().await?, &request.device).ok();
+    let networks = Vec::from_iter(found.map(|it| it.network));
+    write(manager, named(request)?, &networks, &choose).await
+}
+
+type Choose<'a> = &'a (dyn Fn(&State, &Granted) -> Result<Command, Status> + Sync);
+
+/// Writes a command that may take addresses on `networks`, and returns the ID of its device.
+async fn write(
+    manager: &Manager,
+    name: Option<Named>,
+    networks: &[NetworkId],
+    choose: Choose<'_>,
+) -> Result<String, Status> {
+    let stored = &OnceLock::new();
     let decide = |granted: Granted| async move {
         let (id, _) = manager.decide(name, |state, _| choose(state, &granted)).await?;
         stored.get_or_init(|| id);
         Ok(())
     };
-    let network = network(&*manager.current().await?, &spec.network)?;
-    manager.core.with_addresses(&[network.id], &[], decide).await?;
+    manager.core.with_addresses(networks, &[], decide).await?;
     Ok(stored.get().cloned().unwrap_or_default())
+}
+
+/// Returns the key and port of a node, and the endpoint at which the device reaches it.
+fn gateway_at(
+    state: &State,
+    node: &Node,
+    spec: &v1::DeviceSpec,
+) -> Result<(DeviceGateway, String), Status> {
+    let gateway = state.gateway_of(node.id).unwrap_or_else(|| {
+        let port = state.cluster().map_or(WIREGUARD_PORT, |it| it.spec.wireguard_port);
+        DeviceGateway::new(SecretKey(rand::random()), port)
+    });
+    let own = node.description.address.ip().to_string();
+    let endpoint = gateway.endpoint(if spec.endpoint.is_empty() { &own } else { &spec.endpoint });
+    Ok((gateway, endpoint.map_err(|error| invalid(&error))?))
+}
+
+fn attachment(
+    state: &State,
+    granted: &Granted,
+    network: &Network,
+    node: &Node,
+    name: &str,
+) -> Result<NewExternalAttachment, Status> {
+    let given = granted.get(&network.id).map_or(&[][..], Vec::as_slice);
+    let addresses = state.choose_addresses_beside(network.id, given);
+    Ok(NewExternalAttachment {
+        id: AttachmentId::from_bytes(rand::random()),
+        network: network.id,
+        node: node.id,
+        name: name.to_owned(),
+        aliases: Vec::new(),
+        hostname: String::new(),
+        service: None,
+        addresses: addresses.map_err(|error| refused(&error))?,
+    })
 }
 
 fn network(state: &State, text: &str) -> Result<Arc<Network>, Status> {

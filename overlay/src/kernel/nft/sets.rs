@@ -269,6 +269,12 @@ sets! {
     Narrow = Bridge "narrow" [Mac] => [Number];
     /// Ports of tasks on ingress networks.
     IngressPorts = Bridge "ingress_ports" [Name] => [];
+    /// MAC of a task on an ingress network to a number for its service.
+    Replicas = Bridge "replicas" [Mac] => [Number];
+    /// Port of such a task, and that number.
+    ReplicaPorts = Bridge "replica_ports" [Name Number] => [];
+    /// Ports that may send to other members from any address.
+    Routers = Bridge "routers" [Name] => [];
     /// MACs of the other nodes on ingress networks.
     GatewayMacs = Bridge "gateways" [Mac] => [];
     /// Ports that accept only the connections that policies allow.
@@ -317,6 +323,12 @@ sets! {
     Senders = Tunnel "senders" [V4 Vni Mac] => [];
     /// Tunnel address of a node, and a network that it shares with this one.
     Sharers = Tunnel "sharers" [V4 Vni] => [];
+    /// Network, MAC of an interface on another node, and an address that it may send from.
+    Owners4 = Tunnel "owners4" [Vni Mac V4] => [];
+    /// The same, IPv6.
+    Owners6 = Tunnel "owners6" [Vni Mac V6] => [];
+    /// Network, and MAC of an interface that may send from any address.
+    Forwarders = Tunnel "forwarders" [Vni Mac] => [];
     /// Tunnel addresses of the other nodes.
     Receivers = Tunnel "receivers" [V4] => [];
 }

@@ -124,7 +124,9 @@ impl EncryptedPaths {
             if nodes.is_empty() {
                 continue;
             }
-            let largest = mtu::encrypted(underlay_mtu, Some(vtep), network.mtu_demand()) + overhead;
+            let largest =
+                mtu::encrypted(underlay_mtu, Some(underlay.widest()), network.mtu_demand())
+                    + overhead;
             has_news |= old.as_ref().is_none_or(|old| {
                 (old.source, old.largest) != (source, largest) || !nodes.is_subset(&old.nodes)
             });

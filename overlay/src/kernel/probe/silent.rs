@@ -5,17 +5,12 @@
 //! whose tasks answer none is unreachable.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv6Addr};
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::net::IpAddr;
 
-use nix::net::if_::if_nametoindex;
-use nix::sys::socket::{self, MsgFlags};
-use weft_wireguard::packet::checksum::Sum;
-
+use super::echo::{Echo, request};
 use super::{Interface, own_interfaces};
 use crate::dataplane::{Dataplane, NetworkKey};
-use crate::kernel::sys;
-use crate::names::{self, Mac};
+use crate::names::Mac;
 
 /// Rounds without an answer after which a node is unreachable. Rounds are counted instead of time,
 /// so that a stalled daemon does not blame the other node.
@@ -23,34 +18,6 @@ const ROUNDS: u32 = 5;
 /// Most probes for each node and network in a round. They go from all of this node's interfaces in
 /// turn, because a node without a daemon cannot answer one that is newer than its assignments.
 const PROBES: usize = 8;
-/// Most answers that are read from a network in a round, and room for more than that.
-const READS: usize = 1 << 13;
-const BUFFER: i32 = 32 << 20;
-
-const ARP: u16 = 0x0806;
-const IPV6: u16 = 0x86dd;
-const ICMPV6: u8 = 58;
-const ARP_REPLY: u32 = 2;
-const NEIGHBOUR_ADVERTISEMENT: u32 = 136;
-
-/// A socket filter that passes the Ethernet header of ARP replies and neighbour advertisements.
-const ANSWERS: [libc::sock_filter; 11] = [
-    step(libc::BPF_LD | libc::BPF_H | libc::BPF_ABS, 12, 0, 0),
-    step(libc::BPF_JMP | libc::BPF_JEQ, ARP as u32, 0, 2),
-    step(libc::BPF_LD | libc::BPF_H | libc::BPF_ABS, 20, 0, 0),
-    step(libc::BPF_JMP | libc::BPF_JEQ, ARP_REPLY, 5, 6),
-    step(libc::BPF_JMP | libc::BPF_JEQ, IPV6 as u32, 0, 5),
-    step(libc::BPF_LD | libc::BPF_B | libc::BPF_ABS, 20, 0, 0),
-    step(libc::BPF_JMP | libc::BPF_JEQ, ICMPV6 as u32, 0, 3),
-    step(libc::BPF_LD | libc::BPF_B | libc::BPF_ABS, 54, 0, 0),
-    step(libc::BPF_JMP | libc::BPF_JEQ, NEIGHBOUR_ADVERTISEMENT, 0, 1),
-    step(libc::BPF_RET, 14, 0, 0),
-    step(libc::BPF_RET, 0, 0, 0),
-];
-
-const fn step(code: u32, k: u32, jt: u8, jf: u8) -> libc::sock_filter {
-    libc::sock_filter { code: code as u16, jt, jf, k }
-}
 
 /// The silent nodes that share an overlay with this one.
 #[derive(Debug, Default)]
@@ -64,8 +31,7 @@ pub struct SilentNodes {
 
 #[derive(Debug)]
 struct Segment {
-    /// Index of the device that leads to the other nodes, and a socket on it.
-    socket: (u32, OwnedFd),
+    socket: Echo,
     /// Node of each silent task.
     tasks: BTreeMap<Mac, IpAddr>,
     /// Frames for each node, at least one.
@@ -106,13 +72,10 @@ impl SilentNodes {
         for (node, rounds) in &mut self.unanswered {
             *rounds = if answered.contains(node) { 1 } else { rounds.saturating_add(1) };
         }
-        for Segment { socket: (_, fd), probes, .. } in self.segments.values() {
+        for Segment { socket, probes, .. } in self.segments.values() {
             for frames in probes.values() {
                 let turn = frames.iter().cycle().skip(self.round * PROBES % frames.len());
-                for frame in turn.take(PROBES.min(frames.len())) {
-                    // A probe that cannot be sent is a lost one.
-                    let _ = socket::send(fd.as_raw_fd(), frame, MsgFlags::empty());
-                }
+                turn.take(PROBES.min(frames.len())).for_each(|frame| socket.send(frame));
             }
         }
         self.round += 1;
@@ -121,17 +84,7 @@ impl SilentNodes {
 
 impl Segment {
     fn new(desired: &Dataplane, vni: u32, old: Option<Self>) -> std::io::Result<Self> {
-        let (key, index) = (NetworkKey::Vni(vni), if_nametoindex(names::vxlan(vni).as_str())?);
-        let socket = match old.filter(|old| old.socket.0 == index) {
-            Some(old) => old.socket,
-            None => {
-                // The bridge takes a frame before any socket for a single protocol gets it.
-                let fd = sys::packet_socket(index, libc::ETH_P_ALL as u16)?;
-                sys::attach_filter(&fd, &ANSWERS)?;
-                sys::set_buffer(&fd, sys::Buffer::Receive, BUFFER)?;
-                (index, fd)
-            }
-        };
+        let (key, socket) = (NetworkKey::Vni(vni), Echo::open(vni, old.map(|old| old.socket))?);
         let own = own_interfaces(desired, key);
         let mut by_node: BTreeMap<IpAddr, Vec<Interface>> = BTreeMap::new();
         let mut tasks = BTreeMap::new();
@@ -151,39 +104,11 @@ impl Segment {
     /// Adds the nodes whose answers have arrived. A flood may have displaced answers, and then
     /// counts for all.
     fn read(&self, answered: &mut BTreeSet<IpAddr>) {
-        for _ in 0..READS {
-            let mut frame = [0; 12];
-            if socket::recv(self.socket.1.as_raw_fd(), &mut frame, MsgFlags::empty()).is_err() {
-                return;
-            }
-            answered.extend(frame.last_chunk().and_then(|source| self.tasks.get(&Mac(*source))));
+        if !self
+            .socket
+            .read(|it| answered.extend(self.tasks.get(&it.source).filter(|_| it.is_answer)))
+        {
+            answered.extend(self.probes.keys());
         }
-        answered.extend(self.probes.keys());
     }
-}
-
-/// Returns a frame that asks an interface for its own MAC, if the two share an address family.
-fn request((own, sources): &Interface, (theirs, targets): &Interface) -> Option<Vec<u8>> {
-    let mut pairs = sources.iter().flat_map(|from| targets.iter().map(move |to| (from, to)));
-    let (ether_type, packet) = pairs.find_map(|pair| match pair {
-        (IpAddr::V4(from), IpAddr::V4(to)) => {
-            // A request for Ethernet and IPv4 (RFC 826).
-            let head = [0, 1, 8, 0, 6, 4, 0, 1];
-            Some((ARP, [&head[..], &own.0, &from.octets(), &[0; 6], &to.octets()].concat()))
-        }
-        (IpAddr::V6(from), IpAddr::V6(to)) => Some((IPV6, solicitation(*own, from, to))),
-        _ => None,
-    })?;
-    Some([&theirs.0[..], &own.0, &ether_type.to_be_bytes(), &packet].concat())
-}
-
-/// Returns a neighbour solicitation with the sender's MAC (RFC 4861, section 4.3).
-fn solicitation(mac: Mac, from: &Ipv6Addr, to: &Ipv6Addr) -> Vec<u8> {
-    let addresses = [from.octets(), to.octets()].concat();
-    let mut message = [&[135, 0, 0, 0, 0, 0, 0, 0][..], &to.octets(), &[1, 1], &mac.0].concat();
-    let length = message.len() as u8;
-    let sum = Sum::default().bytes(&addresses).word(ICMPV6.into()).word(length.into());
-    let sum = sum.bytes(&message).finish();
-    message[2..4].copy_from_slice(&sum);
-    [&[0x60, 0, 0, 0, 0, length, ICMPV6, 255][..], &addresses, &message].concat()
 }

@@ -268,10 +268,10 @@ fn session(datagram: &[u8], at: usize) -> Option<u32> {
 }
 
 fn owns(member: &Member, claims: &Claims) -> bool {
-    let source = claims.address.filter(|_| !member.addresses.contains(&Member::ANY_SOURCE));
-    [source, claims.advertised].into_iter().flatten().all(|address| {
-        member.addresses.contains(&address) || is_link_local_of(claims.source, address)
-    })
+    member.addresses.contains(&Member::ANY_SOURCE)
+        || [claims.address, claims.advertised].into_iter().flatten().all(|address| {
+            member.addresses.contains(&address) || is_link_local_of(claims.source, address)
+        })
 }
 
 /// Returns whether an address is the link-local one that an interface derives from its MAC (RFC

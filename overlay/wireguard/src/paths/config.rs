@@ -53,6 +53,22 @@ pub enum Usage {
     /// While the node does not answer at its WireGuard ports. Both ends must be this engine.
     Fallback,
     Always,
+    /// WireGuard sends to the node's own ports, but the node may use the path.
+    Standby,
+    /// The same, and this node keeps a path ready.
+    Ready,
+}
+
+impl Usage {
+    /// Returns whether WireGuard sends by the detour.
+    pub fn is_detour(self) -> bool {
+        matches!(self, Self::Fallback | Self::Always)
+    }
+
+    /// Returns whether this node looks for a path, and probes it.
+    pub fn is_active(self) -> bool {
+        self.is_detour() || self == Self::Ready
+    }
 }
 
 /// Returns the loopback address that stands for the key with this tunnel address.

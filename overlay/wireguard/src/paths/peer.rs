@@ -125,6 +125,11 @@ impl Peer {
         self.config.usage != Usage::Never
     }
 
+    /// Returns whether this node needs a route, and not only the other one.
+    pub fn is_wanted(&self) -> bool {
+        self.config.usage.is_active() || self.config.is_relay
+    }
+
     pub fn find(&self, route: Route) -> Option<&Path> {
         self.paths.iter().find(|path| path.route == route)
     }

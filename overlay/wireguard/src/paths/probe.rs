@@ -56,6 +56,12 @@ impl Mesh {
         }
     }
 
+    /// Returns the time until the next call of [`Self::tick`].
+    pub fn pause(&self) -> Duration {
+        let is_busy = self.peers.values().any(|it| it.is_wanted() || !it.paths.is_empty());
+        if is_busy { super::mesh::TICK } else { INTERVAL }
+    }
+
     fn relays(&self) -> impl Iterator<Item = (u64, &Peer)> {
         self.peers.iter().filter(|(_, it)| it.config.is_relay).map(|(number, it)| (*number, it))
     }
@@ -79,7 +85,11 @@ impl Mesh {
 
     fn watch(&mut self, node: u64, relays: &[u64], now: Instant, out: &mut impl Output) {
         let Some(peer) = self.peers.get_mut(&node) else { return };
-        let is_wanted = peer.is_linked() || peer.config.is_relay;
+        let (is_wanted, is_active) = (peer.is_wanted(), peer.config.usage.is_active());
+        // Otherwise two open nodes would keep a route alive when neither needs it any more.
+        if !is_wanted && !peer.config.addresses.is_empty() {
+            return;
+        }
         let searches = search_is_due(peer, now);
         let attempt = punch_attempt(peer, now).filter(|_| is_wanted);
         let mut routes = Vec::new();
@@ -98,11 +108,11 @@ impl Mesh {
         let known = peer.config.addresses.iter().map(|ip| (*ip, self.config.port).into());
         let known = known.map(|address| Route::Direct(Hop::Udp(address)));
         let known = known.filter(|route| is_round || (retries && is_stale(route)));
-        let relays = relays.iter().filter(|relay| is_round && peer.is_linked() && **relay != node);
+        let relays = relays.iter().filter(|relay| is_round && is_active && **relay != node);
         let others = known.chain(relays.map(|relay| Route::Via(*relay)));
         let others = Vec::from_iter(others.filter(|route| !routes.contains(route)));
         routes.extend(others);
-        let current = peer.current.filter(|_| peer.is_linked());
+        let current = peer.current.filter(|_| is_active);
         for route in routes {
             self.ping(node, route, None, now, out);
         }

@@ -22,7 +22,7 @@ use self::{
     wires::Wires,
 };
 use crate::{
-    paths::{Hop, Mesh, Paths, PathsStatus, Refusal, TICK},
+    paths::{Hop, Mesh, Paths, PathsStatus, Refusal},
     sys::{Poller, Udp, Wake, lock},
 };
 
@@ -172,7 +172,7 @@ impl State {
         if now < self.due {
             return;
         }
-        self.due = now + TICK;
+        self.due = now + self.mesh.pause();
         if self.wires.socket.is_none() {
             self.open(poller);
         }

@@ -88,6 +88,36 @@ fn search_domain_does_not_answer_for_a_service() {
 }
 
 #[test]
+fn host_name_leads_to_its_container_and_hides_no_other_name() {
+    let lab = Lab::cluster("names-hosts", 1, 1);
+    let _server = lab.name_server(STRANGER, &lab.dir().join("asked"));
+    lab.host(1).resolvers("nameserver 10.99.0.254\n");
+    weft(&lab, "network create -d overlay --attachable back").ok();
+    weft(&lab, "network create near").ok();
+    let flags =
+        "--network back -p 8080:80 --hostname rabbit{{.Task.Slot}} --constraint node.hostname==n2";
+    lab.serve("queue", &words(flags));
+    let run = |name: &str, network: &str, hostname: &str| {
+        lab.run(name, &["--network", network, "--hostname", hostname], SLEEP)
+    };
+    let (client, task) = (run("client", "near", "Desk"), lab.host(2).container("queue"));
+    weft(&lab, "network connect back client").ok();
+    let own = [task.address("back").expect("an address")];
+    resolves_to(&client, "rabbit1", &own);
+    assert_eq!(address_of(&task, "rabbit1").as_ref(), own.first());
+    resolves_to(&task, "desk", &[client.address("back").expect("an address")]);
+
+    let others = [("a", "queue"), ("b", "back"), ("c", "mail.example.com")]
+        .map(|(name, hostname)| run(name, "near", hostname));
+    resolves_to(&others[0], "desk", &[client.address("near").expect("an address")]);
+    resolves_to(&client, "queue", &[vip(&lab, "queue", "back")]);
+    client.lookup("back").expect_err("a network has no address");
+    client.eventually("the outside answers", 10, |c| {
+        address_of(c, "mail.example.com").filter(|it| it == STRANGER).ok_or_else(String::new)
+    });
+}
+
+#[test]
 fn starting_tasks_find_each_other() {
     let lab = Lab::cluster("names-peers", 1, 1);
     lab.network("back", "10.20.0.0/24");

@@ -131,6 +131,7 @@ const NODES: Lines = &[
         2,
         "weft node update {--label-add ssd=1|--label-rm ssd|--role {worker|manager}|--rotate-key|--down-after 5s} $node",
     ),
+    (1, "on $a weft cluster reconnect 10.98.0.{1|2|3}:2377"),
     (1, "weft node rm {|--force} $node"),
     (2, "on $a weft cluster leave; on $a weft cluster join @invitation"),
     // On a manager, these would give up the quorum on purpose.
@@ -181,7 +182,7 @@ const IMAGES: Lines = &[
 const NETWORKS: Lines = &[
     (
         1,
-        "weft network create -d overlay {|--opt encrypted} spare; weft service update $wait --network-add spare $service",
+        "weft network create -d overlay {|--opt encrypted|--opt routers} spare; weft service update $wait --network-add spare $service",
     ),
     (1, "weft network {rm spare|rm shop_default|prune -f}"),
     (
@@ -203,6 +204,7 @@ const NETWORKS: Lines = &[
         1,
         "weft device add --network shop_default --allow @web --endpoint 10.99.0.1 phone{|; weft device rm phone}",
     ),
+    (1, "weft device update --gateway $node phone"),
     (
         1,
         "weft fault add --from node=$a --to node=$b {--partition|--delay 50ms} --for 5s{|; weft fault rm --all}",

@@ -53,6 +53,7 @@ fn run(run_dir: &Path) -> Result<(), Box<dyn Error>> {
     let [chain, key, roots] = &orders.identity;
     let identity = LiveIdentity::new(Identity::from_pem(chain, key, roots)?);
     identity.update_private_paths(|paths| paths.clone_from(&orders.private_paths));
+    weft_identity::Proxy::set(orders.proxy.clone());
     identity.use_extra_port(orders.extra_port);
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         let listener = UnixListener::from_std(listener)?;

@@ -119,6 +119,8 @@ pub struct Daemon {
     pub lost: Vec<PathBuf>,
     /// Behaviour of 0.2.0 that the setting `compatibility` keeps.
     pub held_back: Vec<&'static str>,
+    /// Paths between any two nodes, with a hint and whether they have a detour; only on a manager.
+    pub broken_paths: Vec<(String, String, bool)>,
     pub helpers: Vec<crate::helper::Exposed>,
     pub firewall: Firewall,
     /// DNS servers for containers, and whether each has answered.

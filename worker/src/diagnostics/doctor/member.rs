@@ -28,6 +28,15 @@ const FAILED_MAX: usize = 10;
 pub(super) fn examine(daemon: &Daemon) -> Vec<Finding> {
     let mut findings = data_plane(daemon);
     findings.extend(daemon.forks.iter().map(fork));
+    findings.extend(daemon.broken_paths.iter().map(|(text, hint, has_detour)| match has_detour {
+        true => Finding::warning(
+            "paths",
+            text,
+            "the detour is slower, and may depend on a third node",
+            hint,
+        ),
+        false => Finding::problem("paths", text, "their containers do not reach each other", hint),
+    }));
     findings.extend(tasks(daemon));
     findings.extend(routes(daemon));
     if daemon.locked {

@@ -12,13 +12,24 @@ pub(super) fn families(links: &NodeLinksResponse) -> Vec<Family> {
         labels.extend([("relay", peer.relay.clone()), ("transport", transport.to_owned())]);
         (labels, 1.0)
     });
-    let round_trips = links.peers.iter().filter_map(|peer| {
-        let time = peer.round_trip.as_ref()?;
-        Some((labels(peer), time.seconds as f64 + f64::from(time.nanos) / 1e9))
-    });
+    let round_trips = links.peers.iter().filter_map(|peer| Some((labels(peer), seconds(peer)?)));
+    let probed = |value: fn(&TunnelPeer) -> Option<f64>| {
+        links.peers.iter().chain(&links.plain_peers).filter_map(move |peer| {
+            let labels =
+                vec![("node_id", peer.node_id.clone()), ("encrypted", (!peer.plain).to_string())];
+            Some((labels, value(peer)?))
+        })
+    };
     let mut all = vec![
+        gauges(
+            "path_loss",
+            "Share of the probes to a node that get no answer",
+            probed(|it| it.loss),
+        ),
+        gauges("path_round_trip", "Round trip of the probes to a node", probed(seconds))
+            .in_unit(Unit::Seconds),
         gauges("link_path", "Path of the encrypted link to a node", paths),
-        gauges("link_round_trip", "Round trip of a link with an end behind NAT", round_trips)
+        gauges("link_round_trip", "Round trip of the encrypted link to a node", round_trips)
             .in_unit(Unit::Seconds),
     ];
     if let Some(relaying) = &links.relaying {
@@ -31,6 +42,10 @@ pub(super) fn families(links: &NodeLinksResponse) -> Vec<Family> {
         ]);
     }
     all
+}
+
+fn seconds(peer: &TunnelPeer) -> Option<f64> {
+    peer.round_trip.map(|time| time.seconds as f64 + f64::from(time.nanos) / 1e9)
 }
 
 fn labels(peer: &TunnelPeer) -> Labels {

@@ -56,6 +56,7 @@ fn link_metrics_are_labelled_by_node_and_reason() {
     let mut reading = reading();
     reading.assigned.1 = Arc::new(Assignments { revision: 7, ..Assignments::default() });
     reading.links = Some(NodeLinksResponse {
+        plain_peers: Vec::new(),
         peers: vec![TunnelPeer {
             node_id: "ab".to_owned(),
             hostname: "n2".to_owned(),

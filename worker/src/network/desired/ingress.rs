@@ -13,11 +13,12 @@ use weft_overlay::{
     Dataplane, Ingress, IngressNetwork, Overlay, Remote, mac_for, wireguard::Member,
 };
 
-use super::{AssignmentIndex, network_key};
+use super::{AssignmentIndex, near::Rank, network_key};
 
 impl AssignmentIndex<'_> {
     /// Makes the nodes members of the ingress networks, and adds the published ports.
     pub(super) fn add_ingress(&self, here: NodeId, plane: &mut Dataplane) {
+        let mut ranks = BTreeMap::new();
         for (id, item) in &self.networks {
             let key = network_key(*id, item);
             let (Some(gateways), Some(network)) = (&item.ingress, plane.networks.get_mut(&key))
@@ -41,9 +42,22 @@ impl AssignmentIndex<'_> {
             }
             let tasks = || self.endpoints.values().filter(|member| member.network == *id);
             tasks().for_each(|task| add_task(&mut plane.ingress, task, here));
-            let near = tasks().filter(|task| self.is_near(task)).flat_map(|task| &task.addresses);
-            keep_near(&mut plane.ingress, &near.copied().collect());
+            let own = tasks().filter(|task| task.node == here).filter_map(|task| task.service);
+            let mut own = BTreeSet::from_iter(own);
+            self.networks
+                .values()
+                .flat_map(|it| &it.policies)
+                .for_each(|it| _ = own.remove(&it.to));
+            for task in tasks().filter(|task| !task.other_subnets.is_empty()) {
+                let service = task.service.filter(|id| own.contains(id));
+                let number = service.and_then(|id| u32::from_str_radix(&id.short()[..8], 16).ok());
+                plane.ingress.replicas.extend(number.map(|it| (weft_overlay::Mac(task.mac), it)));
+            }
+            ranks.extend(
+                tasks().flat_map(|task| task.addresses.iter().map(|ip| (*ip, self.rank(task)))),
+            );
         }
+        keep_best(&mut plane.ingress, &ranks);
     }
 
     /// Moves the ports that name no address to the daemon's default for published ports.
@@ -109,15 +123,15 @@ fn add_task(ingress: &mut Ingress, task: &EndpointItem, here: NodeId) {
     }
 }
 
-/// Leaves each port only its near tasks, in each family in which it has some. The others keep their
-/// connections.
-fn keep_near(ingress: &mut Ingress, near: &BTreeSet<IpAddr>) {
+/// Leaves each port only its best tasks of each family. The others keep their connections.
+fn keep_best(ingress: &mut Ingress, ranks: &BTreeMap<IpAddr, Rank>) {
     let mut passed_over = BTreeSet::new();
     for port in ingress.ports.values_mut() {
-        let nearest = port.backends.iter().filter(|task| near.contains(&task.ip()));
-        let families = BTreeSet::from_iter(nearest.map(SocketAddr::is_ipv4));
+        let of_family = |is_v6| port.backends.iter().filter(move |task| task.is_ipv6() == is_v6);
+        let best =
+            [false, true].map(|is_v6| of_family(is_v6).filter_map(|it| ranks.get(&it.ip())).min());
         port.backends.retain(|task| {
-            let stays = near.contains(&task.ip()) || !families.contains(&task.is_ipv4());
+            let stays = ranks.get(&task.ip()) == best[usize::from(task.is_ipv6())];
             passed_over.extend((!stays).then_some(task.ip()));
             stays
         });

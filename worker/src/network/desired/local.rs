@@ -12,6 +12,7 @@ use weft_overlay::{
     Bridge, Dataplane, Ipvlan, Kind, Macvlan, Network, Opening, Ovs, Publish, Subnet, names,
 };
 
+use super::names::host_keys;
 use super::own::{device, has_names, network_has_names, ports, stack_of};
 use super::{NetworkView, key_of, key_without_vni};
 
@@ -161,6 +162,9 @@ impl NetworkView<'_> {
             }
         }
         if there {
+            for key in host_keys(stack_of(container), &container.spec.container.hostname) {
+                names.names.entry(key).or_default().extend(self.addresses(endpoint));
+            }
             let full = format!("{}.{}", container.spec.name, names.name);
             let addresses = self.addresses(endpoint).iter();
             names.reverse.extend(addresses.map(|address| (*address, full.clone())));

@@ -5,7 +5,7 @@ use std::{
     net::{IpAddr, Ipv4Addr},
 };
 
-use weft_dns::{NetworkNames, SharedNames, in_stack};
+use weft_dns::{NetworkNames, SharedNames, host_key, in_stack};
 use weft_model::{
     NetworkId, ServiceId, Task,
     assignments::{NetworkItem, Segment, ServiceItem, Visibility},
@@ -34,7 +34,14 @@ impl AssignmentIndex<'_> {
         for member in self.endpoints.values().filter(|member| member.network == id) {
             let service = member.service.and_then(|id| self.service(id));
             let shown = member.visible == Visibility::Shown;
-            for name in self.names_of_member(id, member.service, &member.names) {
+            let mut keys = self.names_of_member(id, member.service, &member.names);
+            if shown || member.starting {
+                keys.extend(host_keys(
+                    service.and_then(|it| it.stack.as_deref()),
+                    &member.hostname,
+                ));
+            }
+            for name in keys {
                 if member.starting {
                     not_ready.entry(name.clone()).or_default().extend(&member.addresses);
                 } else if member.expected && !shown {
@@ -124,6 +131,12 @@ impl AssignmentIndex<'_> {
             networks().filter(|_| task.is_starting()).flat_map(|it| task_lists(service, it));
         lists.chain(networks().flat_map(|it| port_names(service, it))).collect()
     }
+}
+
+/// Returns the keys of a member's host name, if it has set one.
+pub(super) fn host_keys(stack: Option<&str>, hostname: &str) -> Vec<String> {
+    let stacks = stack.map(Some).into_iter().chain([None]).filter(|_| !hostname.is_empty());
+    stacks.map(|stack| host_key(stack, hostname)).collect()
 }
 
 fn aliases(service: &ServiceItem, network: NetworkId) -> impl Iterator<Item = &String> {

@@ -1,4 +1,5 @@
-//! The tasks that get new connections from this node, for services that prefer near ones.
+//! The tasks that get new connections from this node: those that it reaches best, and among
+//! them the near ones if the service prefers those.
 
 use std::{collections::BTreeMap, net::IpAddr};
 
@@ -8,44 +9,84 @@ use weft_model::{
 };
 
 use super::AssignmentIndex;
+use crate::network::reach::{Health, LinkId, Steering};
+
+/// Only the tasks of the lowest rank get new connections, so the last ones are never left out.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Rank {
+    path: Health,
+    is_far: bool,
+}
 
 /// Addresses of the serving tasks of a service on one network.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Backends {
     pub all: Vec<IpAddr>,
-    near: Vec<IpAddr>,
+    best: Vec<IpAddr>,
+    rank: Rank,
 }
 
 impl Backends {
     /// Returns the addresses that get new connections.
     pub fn preferred(&self) -> &[IpAddr] {
-        if self.near.is_empty() { &self.all } else { &self.near }
+        &self.best
+    }
+
+    /// Returns the addresses of a service without a VIP. Programs find their peers by that name, so a
+    /// broken path only changes the order.
+    pub fn named(&self) -> &[IpAddr] {
+        if self.rank.is_far { &self.all } else { &self.best }
     }
 }
 
 impl AssignmentIndex<'_> {
+    #[must_use]
+    pub fn steered(mut self, steering: Steering) -> Self {
+        self.steering = steering;
+        if !self.steering.avoided.is_empty() {
+            self.visible = self.backends();
+        }
+        self
+    }
+
     pub(super) fn backends(&self) -> BTreeMap<(ServiceId, NetworkId), Backends> {
         let mut all = BTreeMap::<_, Backends>::new();
         for task in self.endpoints.values().filter(|task| task.visible == Visibility::Shown) {
-            let Some(service) = task.service else { continue };
+            let (Some(service), rank) = (task.service, self.rank(task)) else { continue };
             let backends = all.entry((service, task.network)).or_default();
-            backends.all.extend(&task.addresses);
-            if self.is_near(task) {
-                backends.near.extend(&task.addresses);
+            if backends.all.is_empty() || rank < backends.rank {
+                (backends.rank, backends.best) = (rank, Vec::new());
             }
+            backends.all.extend(&task.addresses);
+            backends.best.extend(task.addresses.iter().filter(|_| rank == backends.rank));
         }
         all
+    }
+
+    pub(super) fn rank(&self, task: &EndpointItem) -> Rank {
+        Rank { path: self.path_to(task).unwrap_or_default(), is_far: !self.is_near(task) }
+    }
+
+    /// Returns `None` if nothing speaks against the path.
+    fn path_to(&self, task: &EndpointItem) -> Option<Health> {
+        let avoided = Some(&self.steering.avoided).filter(|it| !it.is_empty())?;
+        let network = self.networks.get(&task.network).filter(|it| it.vni.is_some())?;
+        avoided.get(&LinkId { node: task.node, encrypted: network.encrypted }).copied()
+    }
+
+    /// Returns the addresses behind broken paths.
+    pub(super) fn unreached(&self) -> impl Iterator<Item = IpAddr> {
+        let members = self.endpoints.values().filter(|it| self.path_to(it) == Some(Health::Broken));
+        members.flat_map(|it| it.addresses.iter().copied())
     }
 
     pub(crate) fn is_near(&self, task: &EndpointItem) -> bool {
         task.site.zip(self.node).is_some_and(|(site, node)| node.sites.contains(&site))
     }
 
-    /// Returns whether a task serves, but leaves the new connections of this node to nearer ones.
+    /// Returns whether a task serves, but leaves the new connections of this node to others.
     pub(crate) fn is_passed_over(&self, task: &EndpointItem) -> bool {
         let backends = || self.visible.get(&(task.service?, task.network));
-        task.visible == Visibility::Shown
-            && backends().is_some_and(|it| !it.near.is_empty())
-            && !self.is_near(task)
+        task.visible == Visibility::Shown && backends().is_some_and(|it| it.rank < self.rank(task))
     }
 }

@@ -1,4 +1,6 @@
-//! The paths to closed nodes, and this node's work as a relay.
+//! The paths to closed nodes, the detours to open ones, and this node's work as a relay.
+
+use std::collections::BTreeMap;
 
 use weft_model::{
     NodeId, WireguardBackend,
@@ -21,14 +23,20 @@ impl<'a> AssignmentIndex<'a> {
         self.node?.relaying.as_deref()
     }
 
-    /// Returns `None` if this node neither relays nor has a link with a closed end.
+    /// Returns `None` if this node neither relays nor may need a relay.
     pub fn paths(&self, end: &LocalTunnel) -> Option<Paths> {
         let (cluster, node, relaying) = (self.cluster?, self.node?, self.relaying()?);
         let generations = node.tunnel.as_ref()?.generations.iter();
         let usage = |id, other| self.usage(id, other, end.choice.engine);
-        let has_links = relaying.nodes.iter().any(|(id, other)| usage(id, other) != Usage::Never);
+        let has_links = relaying.nodes.iter().any(|(id, other)| usage(id, other).is_active());
         let peer = |(id, other): (&'a NodeId, &'a ReachItem)| {
-            let open = other.addresses.iter().filter(|_| !other.is_closed).map(|it| it.data_path);
+            let second = other.second.filter(|it| it.is_ipv4() == node.data_path.is_ipv4());
+            let open = other
+                .addresses
+                .iter()
+                .map(|it| it.data_path)
+                .chain(second)
+                .filter(|_| !other.is_closed);
             let peer = PathPeer {
                 keys: other.keys.iter().map(|key| Key(key.0)).collect(),
                 // Another private network may have this node's address.
@@ -50,12 +58,25 @@ impl<'a> AssignmentIndex<'a> {
         })
     }
 
+    /// Returns the numbers of the peers that are reached at their addresses unless a path breaks.
+    pub(crate) fn open_peers(&self) -> BTreeMap<NodeId, u64> {
+        let relaying = self.relaying().filter(|it| !it.own.is_closed && !self.has_node_fault);
+        let nodes = relaying.into_iter().flat_map(|it| &it.nodes);
+        let open = nodes.filter(|(id, it)| !it.is_closed && self.peers.contains_key(id));
+        open.map(|(id, it)| (*id, it.number)).collect()
+    }
+
     fn usage(&self, id: &NodeId, other: &ReachItem, engine: WireguardBackend) -> Usage {
         let is_closed = other.is_closed || self.relaying().is_some_and(|it| it.own.is_closed);
-        let Some(peer) = self.peers.get(id).filter(|_| is_closed) else { return Usage::Never };
+        let Some(peer) = self.peers.get(id) else { return Usage::Never };
+        if !is_closed {
+            return self.steering.detours.get(id).copied().unwrap_or(Usage::Standby);
+        }
         // The kernel cannot probe a path, and follows any packet that tries one.
         let probes = [engine, other.engine] == [WireguardBackend::Userspace; 2];
-        let is_elsewhere = self.node.is_some_and(|node| node.data_path != peer.endpoint);
+        let is_elsewhere = self.node.is_some_and(|node| {
+            node.data_path != peer.endpoint && node.data_path.is_ipv4() == peer.endpoint.is_ipv4()
+        });
         if probes && is_elsewhere { Usage::Fallback } else { Usage::Always }
     }
 }

@@ -51,9 +51,8 @@ impl AssignmentIndex<'_> {
             }
         }
         for tasks in serving.values_mut() {
-            if tasks.iter().any(|(_, task)| self.is_near(task)) {
-                tasks.retain(|(_, task)| self.is_near(task));
-            }
+            let best = tasks.iter().map(|(_, task)| self.rank(task)).min();
+            tasks.retain(|(_, task)| Some(self.rank(task)) == best);
         }
         serving
     }

@@ -131,7 +131,7 @@ impl Inputs {
         let tasks = backends.map_or(&[][..], Backends::preferred);
         let answer = match service.endpoint_mode {
             EndpointMode::Vip => &here.vips,
-            EndpointMode::Dnsrr => tasks,
+            EndpointMode::Dnsrr => backends.map_or(&[][..], Backends::named),
         };
         let both = |name: &String| [(format!("tasks.{name}"), all), (name.clone(), answer)];
         let of_stack = service.stack.iter().flat_map(|stack| {
@@ -203,6 +203,7 @@ pub(super) mod tests {
             expected: false,
             site: None,
             other_subnets: Vec::new(),
+            hostname: String::new(),
         }
     }
 
@@ -213,6 +214,7 @@ pub(super) mod tests {
 
     pub fn network(name: &str, encrypted: bool) -> Item {
         Item::Network(NetworkItem {
+            routers: false,
             name: name.into(),
             vni: Some(VNI),
             subnets: Vec::new(),

@@ -47,9 +47,13 @@ impl AssignmentIndex<'_> {
     /// Returns the members of an encrypted network on other nodes. Members on nodes whose key is
     /// not known yet are left out: nothing is sent to them or accepted from them.
     pub(super) fn encrypted(&self, node: &NodeItem, id: NetworkId) -> Overlay {
+        let any = self.networks.get(&id).filter(|it| it.routers).map(|_| Member::ANY_SOURCE);
         let row = |member: &EndpointItem| {
             let peer = self.peers.get(&member.node)?;
-            let row = Member { node: peer.number, addresses: member.addresses.clone() };
+            let row = Member {
+                node: peer.number,
+                addresses: member.addresses.iter().copied().chain(any).collect(),
+            };
             Some((Mac(member.mac), row))
         };
         Overlay::Encrypted(self.remote_members(node, id).filter_map(row).collect())

@@ -12,7 +12,7 @@ use weft_model::{
     AttachmentId, Container, NetworkId, State,
     assignments::label_key,
     object::{Endpoint, Holder},
-    spec::Driver,
+    spec::{Driver, NetworkMode},
 };
 use weft_overlay::{Dataplane, Mac, NetnsRef, NetworkKey, Port, Sandbox};
 
@@ -65,7 +65,25 @@ impl<'a> NetworkView<'a> {
         }
         self.add_own(&mut plane);
         way_out::add_network(&mut plane);
+        self.add_routers(&mut plane);
         plane
+    }
+
+    fn add_routers(&self, plane: &mut Dataplane) {
+        let tasks = self.cluster.tasks.values().filter(|it| it.container.has_net_admin());
+        let containers = self.own.containers().filter(|it| it.spec.container.has_net_admin());
+        let containers = containers.map(|it| match it.spec.network {
+            NetworkMode::Container(owner) => Holder::Container(owner),
+            _ => Holder::Container(it.id),
+        });
+        plane.administered =
+            tasks.map(|it| Holder::Task(it.id)).chain(containers).map(key_of).collect();
+        let shared = self.cluster.networks.iter().filter(|(_, it)| it.routers);
+        let own = self.own.networks().filter(|it| it.spec.routers() == Some(true));
+        plane.with_routers = shared
+            .map(|(id, it)| network_key(*id, it))
+            .chain(own.map(|it| key_without_vni(it.id)))
+            .collect();
     }
 
     /// Returns all DNS names. Without assignments, `synced` tells whether they are complete.
@@ -80,6 +98,7 @@ impl<'a> NetworkView<'a> {
             .iter()
             .map(|(id, item)| self.cluster.names(*id, item, services.names(*id)));
         Zones::new(networks.chain(self.own_names()), remote_names, Synced::Complete)
+            .with_unreached(self.cluster.unreached().collect())
     }
 
     /// Returns the settings of a sandbox in the DNS server.

@@ -12,6 +12,8 @@ use weft_proto::{
     v1::{LinkPath, TunnelPeer},
 };
 
+use crate::network::reach::Link;
+
 /// Age of a handshake at which WireGuard drops its session.
 const SESSION: Duration = Duration::from_secs(180);
 
@@ -64,6 +66,28 @@ pub(super) fn probed(
         Some(Obstacle::PortsVary(end)) => format!("the NAT of {} varies its ports", name(end)),
         None => "no answer to direct probes".to_owned(),
     };
+}
+
+/// Adds what the probes inside the networks have shown.
+pub(super) fn add_verdict(peer: &mut TunnelPeer, link: &Link) {
+    if link.is_broken() {
+        let was_none = peer.probed && peer.path() == LinkPath::None;
+        if !was_none && (link.leads_to_task || peer.plain) {
+            peer.set_path(LinkPath::None);
+            let way = if link.hears() { "to" } else { "from" };
+            peer.why = format!("UDP packets {way} this peer are lost");
+            if !link.leads_to_task {
+                peer.why += ", or its containers are stopped";
+            }
+            (peer.loss, peer.round_trip, peer.tls) = (Some(1.0), None, false);
+        }
+    } else if link.has_answered {
+        if peer.plain {
+            peer.set_path(LinkPath::Direct);
+        }
+        peer.loss = Some(link.loss());
+        peer.round_trip = peer.round_trip.or(link.round_trip().map(duration));
+    }
 }
 
 fn why_none(relaying: &RelayingItem, other: &ReachItem) -> String {

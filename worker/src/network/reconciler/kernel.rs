@@ -1,7 +1,12 @@
 //! The interface to the kernel: that of the host, or one in memory.
 
 use std::{
-    collections::BTreeSet, future::Future, net::IpAddr, path::Path, sync::Arc, time::Duration,
+    collections::BTreeSet,
+    future::Future,
+    net::IpAddr,
+    path::Path,
+    sync::{Arc, Mutex},
+    time::Duration,
 };
 
 use weft_overlay::{
@@ -11,11 +16,13 @@ use weft_overlay::{
 use weft_worker_runtime::Holders;
 
 use super::ports::{PortHolder, UnavailablePorts};
-use super::{paths::PathMonitor, silent::SilenceMonitor};
+use super::{paths::PathMonitor, reach::ReachMonitor, silent::SilenceMonitor};
 use crate::network::{
+    desired::AssignmentIndex,
     edge::{Edge, SharedPort, WantedEdge},
     faults::Faults,
     firewall::Firewalls,
+    reach::{Reach, Steering},
     tunnel::Process,
 };
 
@@ -64,6 +71,14 @@ pub trait HostKernel: Send + 'static {
         BTreeSet::new()
     }
 
+    /// Probes the paths to the nodes that share work with this one.
+    fn probe(&mut self, _: &AssignmentIndex<'_>) {}
+
+    /// Returns what follows from those probes.
+    fn steering(&self) -> Steering {
+        Steering::default()
+    }
+
     /// Returns the faults of this node; a kernel in memory has none.
     fn faults(&self) -> Option<Arc<Faults>> {
         None
@@ -83,6 +98,7 @@ pub struct LiveKernel {
     edge: Edge,
     paths: PathMonitor,
     silent: SilenceMonitor,
+    reach: ReachMonitor,
     firewalls: Arc<Firewalls>,
     faults: Arc<Faults>,
 }
@@ -98,8 +114,23 @@ impl LiveKernel {
         let (ports, silent) = (PortHolder::new(holders), SilenceMonitor::new());
         let firewalls = Arc::new(Firewalls::start());
         let faults = Arc::new(Faults::open(run_dir));
-        let edge = Edge::new(run_dir);
-        Ok(Self { edge, faults, reconciler, changes, process, ports, paths, silent, firewalls })
+        let (edge, reach) = (Edge::new(run_dir), ReachMonitor::open(run_dir));
+        Ok(Self {
+            edge,
+            faults,
+            reconciler,
+            changes,
+            process,
+            ports,
+            paths,
+            silent,
+            reach,
+            firewalls,
+        })
+    }
+
+    pub fn reach(&self) -> Arc<Mutex<Reach>> {
+        Arc::clone(&self.reach.reach)
     }
 
     pub fn shared_port(&self) -> Arc<SharedPort> {
@@ -171,6 +202,14 @@ impl HostKernel for LiveKernel {
         self.silent.nodes.unreachable()
     }
 
+    fn probe(&mut self, indexed: &AssignmentIndex<'_>) {
+        self.reach.follow(indexed);
+    }
+
+    fn steering(&self) -> Steering {
+        self.reach.steering.clone()
+    }
+
     fn faults(&self) -> Option<Arc<Faults>> {
         Some(Arc::clone(&self.faults))
     }
@@ -184,6 +223,7 @@ impl HostKernel for LiveKernel {
             () = self.process.supervisor.ended() => {}
             () = self.edge.supervisor.ended() => {}
             () = self.paths.changed() => {}
+            () = self.reach.changed() => {}
             () = self.silent.changed() => {}
         }
     }

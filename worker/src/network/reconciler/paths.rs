@@ -15,7 +15,7 @@ use weft_overlay::{
         KernelError,
         probe::{EncryptedPaths, PathMtus, Paths, ProbeReader},
     },
-    wireguard::paths::{Usage, Way},
+    wireguard::paths::Way,
 };
 
 use crate::network::tunnel::streams::engine_status;
@@ -143,11 +143,10 @@ impl EncryptedMonitor {
 
     fn follow_detours(&mut self, desired: &Dataplane) {
         let peers = desired.paths.iter().flat_map(|paths| &paths.peers);
-        let ways =
-            peers.filter(|(_, peer)| peer.usage != Usage::Never).filter_map(|(number, _)| {
-                let endpoint = desired.tunnel.as_ref()?.nodes.get(number)?.endpoint;
-                Some((*number, (endpoint, self.ways.get(number).and_then(|(_, way)| *way))))
-            });
+        let ways = peers.filter(|(_, peer)| peer.usage.is_detour()).filter_map(|(number, _)| {
+            let endpoint = desired.tunnel.as_ref()?.nodes.get(number)?.endpoint;
+            Some((*number, (endpoint, self.ways.get(number).and_then(|(_, way)| *way))))
+        });
         self.ways = ways.collect();
     }
 

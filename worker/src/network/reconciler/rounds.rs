@@ -65,7 +65,7 @@ impl<K: HostKernel> Loop<K> {
                 .collect();
             let unreachable = self.kernel.unreachable();
             let assignments = without_unreachable(&seen.assignments, &unreachable);
-            let indexed = AssignmentIndex::new(&assignments);
+            let indexed = AssignmentIndex::new(&assignments).steered(self.kernel.steering());
             let mut view = NetworkView { sandboxes: &local, ..NetworkView::of(&indexed) };
             view.own = seen.own.as_ref().map_or(view.own, |(state, _)| state);
             services.update(&indexed);
@@ -122,6 +122,7 @@ impl<K: HostKernel> Loop<K> {
             dropped = report.foreign_drop;
             self.publish_names(&seen, view, &services);
             if seen.source != Source::None {
+                self.kernel.probe(&indexed);
                 self.serve_routes(&seen, &indexed, cause == Cause::Timer).await;
             }
             let sandbox_errors = SandboxErrors::new(&desired, &report, |id| {
@@ -262,6 +263,7 @@ impl<K: HostKernel> Loop<K> {
         let revision = seen.assignments.revision;
         self.status_sender.send_modify(|status| {
             status.rounds += 1;
+            status.steering = self.kernel.steering();
             status.seen = revision;
             status.own = seen.own.as_ref().map_or(0, |(state, _)| state.revision());
             if report.is_settled() {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use weft_model::object::Holder;
 
 use super::ports::UnavailablePorts;
-use crate::network::durations::DurationCounts;
+use crate::network::{durations::DurationCounts, reach::Steering};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReconcileStatus {
@@ -41,4 +41,5 @@ pub struct ReconcileStatus {
     pub unavailable_ports: UnavailablePorts,
     /// Why this node does not serve the routes that it should.
     pub edge_error: Option<String>,
+    pub steering: Steering,
 }

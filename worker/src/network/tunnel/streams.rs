@@ -60,8 +60,9 @@ impl Streams {
         Self { run_dir: run_dir.to_owned(), assigned }
     }
 
-    /// Opens the streams that `weft wire` asks for, as long as this node is a member.
-    pub async fn keep_open(mut self, identity: LiveIdentity) {
+    /// Opens the streams that `weft wire` asks for, as long as this node is a member. `has_detours`
+    /// tells whether the path to an open node is broken.
+    pub async fn keep_open(mut self, identity: LiveIdentity, has_detours: impl Fn() -> bool) {
         let (mut attempts, mut busy) = (JoinSet::new(), BTreeSet::new());
         let has_relays = |it: &Assigned| {
             relaying(it).is_some_and(|it| it.nodes.values().any(|node| node.is_relay))
@@ -69,6 +70,12 @@ impl Streams {
         while self.assigned.wait_for(has_relays).await.is_ok() {
             while let Some(Ok(number)) = attempts.try_join_next() {
                 busy.remove(&number);
+            }
+            let has_closed =
+                |it: &RelayingItem| it.own.is_closed || it.nodes.values().any(|it| it.is_closed);
+            if !has_detours() && !relaying(&self.assigned.borrow()).is_some_and(has_closed) {
+                sleep(POLL).await;
+                continue;
             }
             let paths = engine_status(&self.run_dir).await.and_then(|status| status.paths);
             for number in paths.into_iter().flat_map(|paths| paths.streams_wanted) {

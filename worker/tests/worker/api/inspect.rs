@@ -45,6 +45,7 @@ fn address(text: &str) -> IpAddr {
 fn network(name: &str, subnets: &[(&str, &str)], internal: bool) -> Item {
     let subnet = |(cidr, gateway): &(&str, &str)| (cidr.parse().expect("cidr"), address(gateway));
     Item::Network(NetworkItem {
+        routers: false,
         name: name.to_owned(),
         vni: Some(4096),
         subnets: subnets.iter().map(subnet).collect(),
@@ -72,6 +73,7 @@ fn endpoint(network: NetworkId, addresses: &[&str], mac: u8, name: &str) -> Item
         expected: false,
         site: None,
         other_subnets: Vec::new(),
+        hostname: String::new(),
         ports: vec![],
     })
 }

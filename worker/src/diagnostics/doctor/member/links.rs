@@ -35,8 +35,7 @@ fn path_finding(path: &Path, member: &Member) -> Option<Finding> {
     let address = path.address;
     if !path.answers {
         let called = member.managers.iter().any(|m| m.address.ip() == address && m.clock.is_ok());
-        // A node that has taken part in a probe is running, and its ports show what is blocked.
-        let probed = member.ports.iter().any(|port| port.address == address);
+        let probed = member.ports.iter().any(|port| port.address == address && port.small);
         if called || probed || has_recent_handshake(path, member) {
             return Some(Finding::warning(
                 "underlay",

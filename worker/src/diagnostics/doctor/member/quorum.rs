@@ -48,7 +48,8 @@ pub(super) fn quorum(quorum: &Quorum) -> Vec<Finding> {
             format!(
                 "not responding: {silent}; the cluster cannot be changed, but containers keep running"
             ),
-            "start the daemons of those managers: systemctl start weft; if they are lost for good: \
+            "start the daemons of those managers: systemctl start weft; if they have new addresses: \
+             weft cluster reconnect HOST:PORT...; if they are lost for good: \
              weft cluster init --force-new-cluster",
         ));
     } else if !quorum.leader {
