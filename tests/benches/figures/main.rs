@@ -30,6 +30,7 @@ mod names;
 mod netns;
 mod ours;
 mod outage;
+mod paths;
 mod report;
 mod run;
 mod send;
@@ -43,7 +44,7 @@ mod volumes;
 use std::process::ExitCode;
 
 /// All figures by name.
-const FIGURES: [(&str, fn(&figure::Bench)); 29] = [
+const FIGURES: [(&str, fn(&figure::Bench)); 30] = [
     ("flow", flow::run),
     ("big-tcp", flow::big_tcp),
     ("balancing", services::balancing),
@@ -53,6 +54,7 @@ const FIGURES: [(&str, fn(&figure::Bench)); 29] = [
     ("names", names::run),
     ("memory", memory::run),
     ("outage", outage::run),
+    ("paths", paths::run),
     ("writes", managers::writes),
     ("workers", managers::workers),
     ("failover", managers::failover),
