@@ -178,7 +178,8 @@ fn session(session: &Session) -> Finding {
         "session",
         format!("no session with a manager{since}"),
         format!("{why}; containers and DNS keep working, but changes are not applied"),
-        "weft info | grep -A9 Managers, then on each of them: systemctl status weft; ss -ltn sport = :2377",
+        "weft info | grep -A9 Managers, then on each of them: systemctl status weft; ss -ltn sport = :2377; \
+         if they have moved: weft cluster reconnect HOST:PORT",
     )
 }
 
