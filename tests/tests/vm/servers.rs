@@ -43,7 +43,8 @@ fn machines(outside: &weft_tests::Lab, laptop: &Laptop) -> Lab {
             ip route add 10.99.0.0/24 via 192.0.2.1; ip route replace default via 192.0.2.1'"
     );
     outside.outside(&link).ok();
-    let key = laptop.sh(": >known_hosts; cat user.pub").ok();
+    let key =
+        laptop.sh(": >known_hosts; sed -i /^HostName/d /etc/ssh/ssh_config; cat user.pub").ok();
     for (name, address) in nodes() {
         let prepare = format!(
             "systemctl is-system-running --wait >/dev/null || true
@@ -114,7 +115,7 @@ fn tutorial_and_restarts_under_load_work_on_a_distribution() {
         .ok();
     lab.sh(
         "n1",
-        "ip link show type wireguard | grep UP; test -e /sys/fs/cgroup/cgroup.controllers",
+        "weft info | grep 'WireGuard: kernel' && test -e /sys/fs/cgroup/cgroup.controllers",
     )
     .ok();
     let client = outside.outside_pid();
