@@ -26,7 +26,8 @@ const NETWORK_MANAGER: &str =
 /// Boots the machines, and connects their router to the network of the laptop and the authority.
 fn machines(outside: &weft_tests::Lab, laptop: &Laptop) -> Lab {
     // The only program named weft must be the uploaded one.
-    let keys = "vm: debian-13, bare: true, program: /bin/false, packages: [openssh-server, sudo, network-manager], \
+    let keys = "vm: debian-13, bare: true, program: /bin/false, \
+                packages: [ca-certificates, openssh-server, sudo, network-manager], \
                 files: {/etc/NetworkManager/conf.d/lab.conf: no-dhcp.conf}";
     let nodes = || NODES.into_iter().zip(ADDRESSES);
     let lines =
