@@ -124,7 +124,12 @@ const ATTACHMENT: Shape = Object(&[
     ("driver_opts priority gw_priority interface_name", UNSUPPORTED),
 ]);
 
-const ROUTE: Shape = Object(&[("name certificate", Text), ("port", Integer), ("tls", Boolean)]);
+const ROUTE: Shape = Object(&[
+    ("name certificate redirect basic-auth", Text),
+    ("allow", TEXTS),
+    ("port", Integer),
+    ("tls", Boolean),
+]);
 
 const PORT: Shape = Object(&[
     ("target published", Short(short::port_number, &Text)),

@@ -42,7 +42,12 @@ fn check_service(root: &Node, service: &Node) -> Result<()> {
             defined("volumes", mount.text_of("source"), mount)?;
         }
     }
-    for secret in service.items_of("x-weft-routes").iter().filter_map(|it| it.get("certificate")) {
+    for secret in service
+        .items_of("x-weft-routes")
+        .iter()
+        .flat_map(|it| ["certificate", "basic-auth"].map(|key| it.get(key)))
+        .flatten()
+    {
         defined("secrets", secret.text(), secret)?;
     }
     for section in ["secrets", "configs"] {

@@ -49,6 +49,7 @@ async fn collect(node: &Node) -> Vec<Family> {
     let mut all = vec![build()];
     let reading = metrics::read(node.worker(), &node.settings().run_dir).await;
     all.extend(metrics::families(&reading));
+    all.extend(metrics::of_routes::families(&node.settings().run_dir).await);
     all.extend(cluster::membership(node));
     if let Some(manager) = node.manager() {
         all.extend(cluster::families(&manager));

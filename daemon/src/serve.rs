@@ -227,8 +227,9 @@ fn services(node: &Arc<Node>) -> (AuthorizationLayer, Routes) {
         AuthorizationLayer::new(Arc::clone(node.slot()), Arc::new(move || cluster_facts(&weak)))
             .asking_managers(Arc::new(identity));
     let weak = Arc::downgrade(node);
-    let agent =
-        AgentApi::new(node.worker()).with_doctor(Box::new(move || doctor::facts(weak.clone())));
+    let agent = AgentApi::new(node.worker())
+        .with_edge(&node.settings().run_dir)
+        .with_doctor(Box::new(move || doctor::facts(weak.clone())));
     let mut routes = api::add_services(Routes::default(), Arc::clone(node.slot()))
         .add_service(ClusterServiceServer::new(ClusterApi::new(Arc::downgrade(node))))
         .add_service(ContainerServiceServer::new(ContainerApi::new(node.worker())))

@@ -26,6 +26,7 @@ pub mod probe;
 mod raft;
 pub mod root;
 mod route_certificates;
+mod route_traffic;
 pub mod routes;
 mod secrets;
 mod service_actions;

@@ -1,12 +1,14 @@
 //! Shared by a manager's tasks and services: the store, the order of decisions, sessions and
 //! connections to other nodes.
 
+mod agents;
 mod callbacks;
 mod channels;
 mod claims;
+
 mod concurrent;
 mod decide;
-mod edges;
+pub(crate) mod edges;
 mod named;
 mod plugins;
 mod raft_line;

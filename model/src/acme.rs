@@ -71,6 +71,8 @@ pub enum OrderStep {
     Opened {
         url: String,
     },
+    /// The authority has opened no order, so the attempt does not count.
+    Unopened,
     Challenge {
         token: String,
         answer: String,
@@ -97,7 +99,18 @@ pub enum OrderStep {
     Forget,
 }
 
+impl OrderStep {
+    pub const UNOPENED_LEVEL: crate::schema::Level = 3;
+}
+
 impl HostCertificate {
+    /// Shortens a delay that begins at `from`, so that several attempts precede the expiry.
+    pub fn within_deadline(&self, from: Time, delay: Duration) -> Duration {
+        let left =
+            self.issued.as_ref().filter(|it| it.expires > from).map(|it| it.expires.since(from));
+        left.map_or(delay, |left| delay.min((left / 8).max(Duration::from_secs(DELAYS[0]))))
+    }
+
     /// Returns the time from which a new certificate of this authority is wanted.
     pub fn due(&self, directory: &str) -> Time {
         self.issued.as_ref().filter(|it| it.directory == directory).map_or(Time(0), |it| it.renews)
@@ -107,7 +120,9 @@ impl HostCertificate {
     pub fn next_order(&self, directory: &str) -> Time {
         let delay = DELAYS.iter().take(self.failures).next_back().copied().map(Duration::from_secs);
         let last = self.attempts.last().filter(|_| self.directory == directory);
-        last.zip(delay).map_or(Time(0), |(at, delay)| *at + delay).max(self.limit(directory))
+        last.zip(delay)
+            .map_or(Time(0), |(at, delay)| *at + self.within_deadline(*at, delay))
+            .max(self.limit(directory))
     }
 
     /// Like [`Self::next_order`], without the back-off.
@@ -155,6 +170,10 @@ impl HostCertificate {
                 record(&mut self.attempts);
                 self.failures += 1;
                 (self.order, self.doubted, self.problem) = (None, doubted, String::new());
+            }
+            OrderStep::Unopened => {
+                self.attempts.pop();
+                self.failures = self.failures.saturating_sub(1);
             }
             OrderStep::Opened { url } => {
                 self.order = Some(OpenOrder { url, challenge: None, key: None });

@@ -22,6 +22,29 @@ const NAME_MAX: usize = 64;
 pub struct SecretData(Arc<ByteBuf>);
 
 impl SecretData {
+    /// Returns the lines of `USER:PASSWORD`, or what is wrong with them.
+    pub fn logins(&self) -> Result<Vec<String>, String> {
+        let text = self.text();
+        let lines =
+            text.lines().zip(1..).filter(|(it, _)| !it.trim().is_empty() && !it.starts_with('#'));
+        let is_hash = |word: &str| {
+            ["$apr1$", "$2a$", "$2b$", "$2y$", "$5$", "$6$", "{SHA}"]
+                .iter()
+                .any(|it| word.starts_with(it))
+        };
+        let logins = lines.map(|(line, number)| match line.split_once(':') {
+            _ if line.contains(['\0', char::REPLACEMENT_CHARACTER]) => {
+                Err("is not UTF-8".to_owned())
+            }
+            None | Some(("", _) | (_, "")) => Err(format!("has no USER:PASSWORD in line {number}")),
+            Some((_, word)) if is_hash(word) => {
+                Err(format!("has a hash instead of the password in line {number}"))
+            }
+            Some(_) => Ok(line.to_owned()),
+        });
+        logins.collect()
+    }
+
     pub fn bytes(&self) -> &[u8] {
         &self.0
     }
@@ -103,14 +126,17 @@ impl Secret {
     }
 
     /// Returns whether a route of the service uses this secret.
-    pub fn is_certificate_of(&self, service: &ServiceSpec) -> bool {
+    pub fn is_used_by_routes(&self, service: &ServiceSpec) -> bool {
         self.spec.kind == SecretKind::Secret
-            && service.routes.iter().any(|route| route.uses_secret(&self.spec.name))
+            && service.routes.iter().any(|route| {
+                route.uses_secret(&self.spec.name)
+                    || route.basic_auth.eq_ignore_ascii_case(&self.spec.name)
+            })
     }
 
     pub fn is_used_by(&self, service: &ServiceSpec) -> bool {
         service.container.secret_versions().any(|used| used.id == self.id)
-            || self.is_certificate_of(service)
+            || self.is_used_by_routes(service)
     }
 
     /// Returns the content with this number, if it is still stored.

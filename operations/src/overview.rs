@@ -29,7 +29,7 @@ pub struct Overview {
     pub networks: Vec<Network>,
     /// One line for each fault.
     pub faults: Vec<String>,
-    /// Problems with the certificates of routes.
+    /// Problems of routes.
     pub routes: Vec<Problem>,
     pub paths: Vec<crate::paths::Broken>,
 }
@@ -86,7 +86,8 @@ impl Sampler {
         let all = Objects::read(client).await?;
         let ready = all.nodes.iter().filter(|node| node.state() == v1::NodeState::Ready);
         let silent = self.0.read(client, ready.map(|node| node.id.clone()).collect()).await;
-        let routes = or_none(client.routes().list(v1::ListRoutesRequest {}).await)?.routes;
+        let routes =
+            or_none(client.routes().list(v1::ListRoutesRequest { stats: true }).await)?.routes;
         let mut overview = self.sum_up(&all, &routes);
         // Managers that cannot write still answer, with the last state that they have recorded.
         for node in overview.nodes.iter_mut().filter(|node| silent.contains(&node.id)) {

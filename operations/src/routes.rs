@@ -9,8 +9,80 @@ use crate::condition::{Condition, Severity};
 /// Longest time before the end of a certificate in which it is reported.
 const NOTICE: SignedDuration = SignedDuration::from_hours(14 * 24);
 
-/// Returns a condition if clients refuse the certificate of a route, or soon will.
+/// Number and share of the answers with 5xx in a minute from which a route fails.
+const FAILING: (u64, f64) = (5, 0.1);
+
+/// Returns a condition if a route fails, or soon will.
 pub fn condition(route: &v1::Route, now: Timestamp) -> Option<Condition> {
+    failure(route).or_else(|| certificate_condition(route, now))
+}
+
+pub fn is_failing(counts: &v1::RequestCounts) -> bool {
+    counts.errors >= FAILING.0 && counts.error_ratio() >= FAILING.1
+}
+
+pub fn failure(route: &v1::Route) -> Option<Condition> {
+    let v1::RequestCounts { requests, errors, .. } =
+        route.stats.as_ref()?.recent.filter(is_failing)?;
+    Some(Condition {
+        severity: Severity::Fault,
+        text: format!(
+            "{} answered {errors} of {requests} requests with 5xx in the last minute",
+            route.url
+        ),
+        hint: format!("weft route logs --errors {}", route.spec.as_ref()?.name),
+    })
+}
+
+/// Returns the rate, the shares of 4xx and 5xx, the median time and the 99th percentile.
+pub fn figures(route: &v1::Route) -> [String; 5] {
+    let Some(stats) = &route.stats else { return ["-"; 5].map(str::to_owned) };
+    let Some(recent) = stats.recent.filter(|it| it.requests > 0) else {
+        return ["0/s", "-", "-", "-", "-"].map(str::to_owned);
+    };
+    let share = |count: u64| format!("{:.1}%", 100.0 * count as f64 / recent.requests as f64);
+    let rate = stats.requests_per_second;
+    let rate = if rate < 10.0 { format!("{rate:.2}/s") } else { format!("{rate:.0}/s") };
+    [
+        rate,
+        share(recent.client_errors),
+        share(recent.errors),
+        quantile(stats, 0.5),
+        quantile(stats, 0.99),
+    ]
+}
+
+/// Interpolates within the bucket, as Prometheus does.
+fn quantile(stats: &v1::RouteStats, share: f64) -> String {
+    let (mut rank, mut lower) =
+        (share * stats.times.values().map(|it| *it as f64).sum::<f64>(), 0.0);
+    for (upper, count) in stats.times.range(..u32::MAX).map(|(at, it)| (f64::from(*at), *it as f64))
+    {
+        if rank <= count {
+            return format!("{}ms", (lower + (upper - lower) * rank / count.max(1.0)).ceil());
+        }
+        (rank, lower) = (rank - count, upper);
+    }
+    format!(">{lower}ms")
+}
+
+/// Says where a route leads, and for whom.
+pub fn target_text(route: &v1::Route) -> String {
+    let spec = route.spec.clone().unwrap_or_default();
+    if !spec.redirect.is_empty() {
+        return format!("redirect to {}", spec.redirect);
+    }
+    let guard = match (spec.allow.is_empty(), spec.basic_auth.is_empty()) {
+        (true, true) => "",
+        (false, true) => " (allow)",
+        (true, false) => " (password)",
+        (false, false) => " (allow, password)",
+    };
+    format!("{}:{}{guard}", route.service, spec.port)
+}
+
+/// Returns a condition if clients refuse the certificate of a route, or soon will.
+pub fn certificate_condition(route: &v1::Route, now: Timestamp) -> Option<Condition> {
     let certificate = route.certificate.as_ref()?;
     let v1::RouteCertificate { secret, begins, expires, problem, .. } = certificate;
     let [begins, expires] = [begins, expires].map(|at| at.as_ref().and_then(time::timestamp));

@@ -123,7 +123,7 @@ impl Source {
 
 async fn read(client: &Client) -> Result<Snapshot, Status> {
     let (at, all) = (Timestamp::now(), Objects::read(client).await?);
-    let routes = or_none(client.routes().list(v1::ListRoutesRequest {}).await)?;
+    let routes = or_none(client.routes().list(v1::ListRoutesRequest { stats: true }).await)?;
     let bindings = or_none(client.bindings().list(v1::ListBindingsRequest {}).await)?.bindings;
     Ok(Snapshot {
         at,

@@ -14,6 +14,7 @@ mod attachments;
 mod containers;
 mod describe;
 mod devices;
+mod edge;
 mod events;
 mod exec;
 mod faults;

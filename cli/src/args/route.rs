@@ -1,6 +1,7 @@
 //! `weft route ...`
 
 use clap::{Args, Subcommand};
+use weft_docker_types::values::{self, Since, Tail};
 
 use super::{FormatArgs, ListArgs};
 
@@ -18,6 +19,10 @@ pub enum RouteCommand {
         #[arg(required = true, value_name = "ROUTE")]
         routes: Vec<String>,
     },
+    /// Show the requests, errors and times of the last minute
+    Stats(ListArgs),
+    /// Show the last requests
+    Logs(RouteLogsArgs),
     /// Order a certificate again after a failure
     Retry { route: String },
     /// Remove one or more routes
@@ -36,6 +41,15 @@ pub struct RouteCreateArgs {
     /// Serve plain HTTP, without a certificate
     #[arg(long, conflicts_with = "certificate")]
     pub no_tls: bool,
+    /// Send clients to another host, with their path and query
+    #[arg(long, value_name = "HOST[/PATH]")]
+    pub redirect: Option<String>,
+    /// Serve only clients from these addresses
+    #[arg(long, value_name = "CIDR", value_delimiter = ',')]
+    pub allow: Vec<String>,
+    /// Secret with lines of USER:PASSWORD, one of which clients must send
+    #[arg(long, value_name = "SECRET")]
+    pub basic_auth: Option<String>,
     /// Replace the route if it exists
     #[arg(long)]
     pub replace: bool,
@@ -45,9 +59,31 @@ pub struct RouteCreateArgs {
     /// Host name, and the path below which the route applies
     #[arg(value_name = "HOST[/PATH]")]
     pub name: String,
-    /// Service, and the port at which its tasks speak HTTP
-    #[arg(value_name = "SERVICE:PORT", value_parser = target)]
-    pub target: (String, u16),
+    /// Service, and the port at which its tasks speak HTTP; optional for a redirect to a route
+    #[arg(value_name = "SERVICE:PORT", value_parser = target, required_unless_present = "redirect")]
+    pub target: Option<(String, u16)>,
+}
+
+#[derive(Debug, Args)]
+pub struct RouteLogsArgs {
+    /// Follow new requests
+    #[arg(short, long)]
+    pub follow: bool,
+    /// Number of requests to show
+    #[arg(short = 'n', long, value_name = "N", default_value = "all", value_parser = values::tail)]
+    pub tail: Tail,
+    /// Show requests since a timestamp, or a duration such as 10m
+    #[arg(long, value_name = "TIME", value_parser = values::since)]
+    pub since: Option<Since>,
+    /// Show only answers with 5xx
+    #[arg(long)]
+    pub errors: bool,
+    /// Format output as json or with a Go template
+    #[arg(long, value_name = "FORMAT")]
+    pub format: Option<String>,
+    /// Routes to show [default: all]
+    #[arg(value_name = "ROUTE")]
+    pub routes: Vec<String>,
 }
 
 fn target(text: &str) -> Result<(String, u16), String> {

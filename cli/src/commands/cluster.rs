@@ -212,6 +212,7 @@ async fn update(client: &Client, args: &UpdateArgs, context: &mut Context<'_>) -
     };
     let request = v1::UpdateClusterRequest {
         acme_directory: args.acme_directory.clone(),
+        trusted_proxies: args.trusted_proxy.clone(),
         acme_ca: args.acme_ca.as_deref().map(read).transpose()?,
         task_history_limit: args.task_history_limit,
         cert_expiry: args.cert_expiry.map(duration),
@@ -224,6 +225,8 @@ async fn update(client: &Client, args: &UpdateArgs, context: &mut Context<'_>) -
         request_id: request_id(),
         ..Default::default()
     };
+    super::leader::check_understands(client, "cluster update", "UpdateClusterRequest", &request)
+        .await?;
     let answer = call!(client, "cluster update", cluster.update(request))?;
     // A leader of an earlier release ignores the field.
     let spec = answer.cluster.and_then(|it| it.spec).unwrap_or_default();

@@ -11,7 +11,7 @@ use weft_docker_types::{
     row::{Columns, Row},
     text::{escape::what, time},
 };
-use weft_operations::routes::certificate_text;
+use weft_operations::routes::{certificate_text, target_text};
 use weft_proto::v1;
 
 use super::{
@@ -19,7 +19,7 @@ use super::{
     converge::{self, Goal, Target},
     details,
     notices::{print_notices, warn},
-    service, style,
+    route_traffic, service, style,
 };
 use crate::{
     args::{
@@ -53,18 +53,41 @@ pub async fn run(client: &Client, command: RouteCommand, context: &mut Context<'
             })
             .await
         }
+        RouteCommand::Stats(args) => route_traffic::stats(client, &args, context).await,
+        RouteCommand::Logs(args) => route_traffic::logs(client, args, context).await,
         RouteCommand::Retry { route } => retry(client, &route, context).await,
         RouteCommand::Rm { routes } => context.each(&routes, |name| remove(client, name)).await,
     }
 }
 
 async fn create(client: &Client, args: RouteCreateArgs, context: &mut Context<'_>) -> Result {
-    let RouteCreateArgs { certificate, no_tls, replace, detach, name, target } = args;
-    let before = service::get(client, "route create", &target.0).await?;
-    let certificate = certificate.unwrap_or_default();
-    let spec = Some(v1::RouteSpec { name, port: target.1.into(), certificate, no_tls });
-    let service = before.id.clone();
-    let request = v1::CreateRouteRequest { spec, service, replace, request_id: request_id() };
+    let RouteCreateArgs {
+        certificate,
+        no_tls,
+        redirect,
+        allow,
+        basic_auth,
+        replace,
+        detach,
+        name,
+        target,
+    } = args;
+    let [certificate, redirect, basic_auth] =
+        [certificate, redirect, basic_auth].map(Option::unwrap_or_default);
+    let (service, port) = match target {
+        Some((service, port)) => (service, port.into()),
+        None => target_of(client, &redirect).await?,
+    };
+    let before = service::get(client, "route create", &service).await?;
+    let spec = v1::RouteSpec { name, port, certificate, no_tls, redirect, allow, basic_auth };
+    super::leader::check_understands(client, "route create", "RouteSpec", &spec).await?;
+    let request = v1::CreateRouteRequest {
+        spec: Some(spec),
+        service: before.id.clone(),
+        replace,
+        schema_level: weft_proto::convert::level::LEVEL,
+        request_id: request_id(),
+    };
     let answer = call!(client, "route create", routes.create(request))?;
     let spec = answer.route.and_then(|route| route.spec).unwrap_or_default();
     let service = answer.service.unwrap_or_default();
@@ -78,6 +101,14 @@ async fn create(client: &Client, args: RouteCreateArgs, context: &mut Context<'_
         converge::wait(client, targets, false, context).await?;
     }
     print_readiness(client, "route create", [&spec], context).await
+}
+
+/// Returns the service and port of a route.
+async fn target_of(client: &Client, name: &str) -> Result<(String, u32)> {
+    let request = v1::GetRouteRequest { route: name.to_owned() };
+    let what = "route create without SERVICE:PORT";
+    let route = call!(client, what, routes.get(request))?.route.unwrap_or_default();
+    Ok((route.service, route.spec.unwrap_or_default().port))
 }
 
 /// Waits for routes, and prints for each that it has answered, or why it has not. The latter is no
@@ -133,15 +164,16 @@ async fn retry(client: &Client, name: &str, context: &mut Context<'_>) -> Result
 
 async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Result {
     let filters = Filters::new(&args.filters, &["name", "service"])?;
-    let answer = call!(client, "route ls", routes.list(v1::ListRoutesRequest {}))?;
+    let answer = call!(client, "route ls", routes.list(v1::ListRoutesRequest::default()))?;
     let now = (context.now)();
     let rows = answer.routes.into_iter().filter_map(|route| {
+        let target = target_text(&route);
         let spec = route.spec.filter(|spec| {
             filters.prefix_of("name", &spec.name) && filters.word("service", &route.service)
         })?;
         Some(Row::new([
             ("Name", spec.name),
-            ("Target", format!("{}:{}", route.service, spec.port)),
+            ("Target", target),
             ("Certificate", certificate_text(route.certificate.as_ref(), now)),
         ]))
     });
@@ -166,6 +198,9 @@ fn to_json(route: v1::Route) -> Value {
         "URL": route.url,
         "Service": route.service,
         "Port": spec.port,
+        "Redirect": spec.redirect,
+        "Allow": spec.allow,
+        "BasicAuth": spec.basic_auth,
         "Certificate": certificate,
     })
 }

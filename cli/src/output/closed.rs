@@ -13,6 +13,7 @@ use crate::{
         device::DeviceCommand,
         image::{ImageCommand, ImageVerb},
         layer::LayerVerb,
+        route::RouteCommand,
         runtime::RuntimeVerb,
         service::ServiceCommand,
         system::SystemCommand,
@@ -55,6 +56,7 @@ impl IfClosed {
             Command::Container(ContainerCommand::Attach(_)) => Self::Linger,
             Command::Top(_)
             | Command::Events(_)
+            | Command::Route(RouteCommand::Logs(_))
             | Command::System(SystemCommand::Events(_))
             | Command::Service(ServiceCommand::Logs(_) | ServiceCommand::Stats(_))
             | Command::ImageVerb(ImageVerb::Save(_))

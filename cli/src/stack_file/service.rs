@@ -2,7 +2,10 @@
 
 use weft_compose::{Node, OWN, Result};
 use weft_docker_types::values;
-use weft_model::{spec::SERVICE_PORTS_MAX, stack};
+use weft_model::{
+    spec::{HTTP_PORT, SERVICE_PORTS_MAX},
+    stack,
+};
 use weft_proto::v1;
 
 use super::{Converter, Purpose, check, deploy, duration, invalid};
@@ -113,11 +116,23 @@ impl Converter<'_> {
     }
 
     fn route(&self, node: &Node) -> Result<v1::RouteSpec> {
-        let secret = node.get("certificate").map(|key| self.name("secrets", key.text()));
+        let secret =
+            |key| node.get(key).map(|it| self.name("secrets", it.text())).unwrap_or_default();
+        if let Some(allow) = node.get("allow").filter(|list| list.items().is_empty()) {
+            return Err(allow
+                .diagnostic("is empty")
+                .hint("name the clients, or remove the key to allow all"));
+        }
         Ok(v1::RouteSpec {
             name: node.require("name")?.text().to_owned(),
-            port: node.require("port")?.parse(super::number)?,
-            certificate: secret.unwrap_or_default(),
+            port: match (node.get("port"), node.get("redirect")) {
+                (None, Some(_)) => HTTP_PORT.into(),
+                _ => node.require("port")?.parse(super::number)?,
+            },
+            certificate: secret("certificate"),
+            basic_auth: secret("basic-auth"),
+            redirect: node.text_of("redirect").to_owned(),
+            allow: node.get("allow").map(Node::texts).unwrap_or_default(),
             no_tls: node.get("tls").is_some_and(|tls| !tls.is_true()),
         })
     }

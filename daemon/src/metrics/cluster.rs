@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use weft_manager::{
-    api::votes,
+    api::{routes, votes},
     manager::Manager,
     store::{Proposals, Role, Status},
 };
@@ -43,6 +43,7 @@ pub fn families(manager: &Manager) -> Vec<Family> {
         all.push(gauge("raft_disk_short_needed", help, reserve).in_unit(Unit::Bytes));
     }
     all.extend(nodes(&state));
+    all.push(certificates(&state));
     all.extend(objects(&state));
     all
 }
@@ -167,4 +168,12 @@ fn objects(state: &State) -> Vec<Family> {
         gauges("addresses_usable", "Usable addresses of a cluster network", usable),
         gauge("state_revision", "Revision of the cluster state on this manager", state.revision()),
     ]
+}
+
+fn certificates(state: &State) -> Family {
+    let ends = routes::all(state, state.now()).into_iter().filter_map(|route| {
+        Some((vec![("route", route.spec?.name)], route.certificate?.expires?.seconds as f64))
+    });
+    let help = "Expiry time of a route's certificate, in seconds since the epoch";
+    gauges("route_certificate_expiry_timestamp", help, ends).in_unit(Unit::Seconds)
 }

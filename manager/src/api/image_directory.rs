@@ -10,7 +10,6 @@ use std::{
     time::Duration,
 };
 
-use futures::{StreamExt as _, stream};
 use tonic::{Request, Response, Status, transport::Channel};
 use weft_model::{Node, State, Task, spec::Role};
 use weft_proto::{
@@ -26,8 +25,6 @@ use crate::{api::calling_node, manager::Manager};
 
 /// Time for one node to answer from its store.
 const ANSWER: Duration = Duration::from_secs(3);
-/// Maximum number of nodes that are asked at once.
-const PARALLEL: usize = 64;
 /// Maximum number of blobs in a search: the layers of an image.
 const KEYS_MAX: usize = 500;
 /// Maximum number of nodes per blob in the result of a search.
@@ -162,16 +159,7 @@ pub(super) async fn ask_nodes<T, F>(
 where
     F: Future<Output = Answer<T>>,
 {
-    let mut calls = Vec::new();
-    for node in manager.view().nodes().filter(|node| node.in_touch() && selected(node)) {
-        let (node, answer) = (Arc::clone(node), client(manager, node).map(&call));
-        calls.push(async move {
-            let answer = tokio::time::timeout(ANSWER, answer?).await.ok()?.ok()?;
-            Some((node, answer.into_inner()))
-        });
-    }
-    let answers: Vec<_> = stream::iter(calls).buffer_unordered(PARALLEL).collect().await;
-    answers.into_iter().flatten().collect()
+    manager.core.ask_nodes(ANSWER, selected, |_, channel| call(Client::new(channel))).await.given
 }
 
 #[cfg(test)]

@@ -26,10 +26,15 @@ pub(super) fn check_command(state: &State, command: &Command, now: Time) -> Resu
         Command::UpdateSecret { id, data: Some(data), .. } => {
             let Some(secret) = state.secret(*id) else { return Ok(()) };
             let name = &secret.spec.name;
-            let mut users = state.routes().filter(|(service, route)| {
-                route.uses_secret(name) && secret.is_certificate_of(&service.spec)
-            });
-            users.try_for_each(|(_, route)| check(state, route, name, data, now))
+            for (_, route) in state.routes().filter(|(it, _)| secret.is_used_by_routes(&it.spec)) {
+                if route.uses_secret(name) {
+                    check(state, route, name, data, now)?;
+                }
+                if route.basic_auth.eq_ignore_ascii_case(name) {
+                    check_logins(route, data)?;
+                }
+            }
+            Ok(())
         }
         _ => Ok(()),
     }
@@ -43,10 +48,18 @@ pub(super) fn check_service(
     now: Time,
 ) -> Result<(), Status> {
     spec.routes.iter().try_for_each(|route| {
+        after.route_secret(&route.basic_auth).map_or(Ok(()), |it| check_logins(route, &it.data))?;
         match (&route.tls, after.served_certificate(&route.host, &route.tls)) {
             (RouteTls::Secret(name), Some(data)) => check(before, route, name, data, now),
             _ => Ok(()),
         }
+    })
+}
+
+fn check_logins(route: &Route, data: &SecretData) -> Result<(), Status> {
+    data.logins().map(drop).map_err(|why| {
+        let error = Invalid::new(Field::Route, route, format!("secret {} {why}", route.basic_auth));
+        invalid(&error.hint("write one USER:PASSWORD on each line; the nodes get only hashes"))
     })
 }
 

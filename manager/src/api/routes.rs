@@ -11,6 +11,7 @@ use weft_model::{
 };
 use weft_proto::{
     convert::{
+        level,
         port::short_list,
         route,
         status::{hinted, refused},
@@ -19,7 +20,7 @@ use weft_proto::{
     well_known::FieldMask,
 };
 
-use super::{Answer, Api, route_certificates as certificates, services};
+use super::{Answer, Api, route_certificates as certificates, route_traffic, services};
 use crate::{https::visit::Visit, resolve, shared::named};
 
 /// Longest wait of a check for all edges to have the route.
@@ -49,11 +50,21 @@ impl RouteService for Api {
         Ok(Response::new(v1::CreateRouteResponse { route: Some(route), service: Some(service) }))
     }
 
-    async fn list(&self, _: Request<v1::ListRoutesRequest>) -> Answer<v1::ListRoutesResponse> {
+    async fn logs(&self, request: Request<v1::RouteLogsRequest>) -> Answer<v1::RouteLogsResponse> {
+        route_traffic::logs(&self.manager()?, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn list(
+        &self,
+        request: Request<v1::ListRoutesRequest>,
+    ) -> Answer<v1::ListRoutesResponse> {
         let manager = self.manager()?;
         let state = manager.current().await?;
-        let routes = all(&state, manager.core.clock.now());
-        let notices = Vec::from_iter(routes.first().and_then(|_| unserved(&state)));
+        let mut routes = all(&state, manager.core.clock.now());
+        let mut notices = Vec::from_iter(routes.first().and_then(|_| unserved(&state)));
+        if request.get_ref().stats && !routes.is_empty() {
+            notices.extend(route_traffic::add_stats(&manager, &mut routes).await);
+        }
         Ok(Response::new(v1::ListRoutesResponse { routes, notices }))
     }
 
@@ -133,7 +144,10 @@ fn creation(
 ) -> Result<Vec<Command>, Status> {
     let service = resolve::service(state, &request.service)?;
     let (present, mut commands) = (state.route(&spec.name).ok(), Vec::new());
+    let mut spec = spec.clone();
     if let Some((owner, old)) = present {
+        let level = level::of_sender("CreateRouteRequest", request, request.schema_level, &[]);
+        level::keep_newer("RouteSpec", &mut spec, || route::spec(old), level);
         if !request.replace {
             let message = format!("route {old} already leads to {}:{}", owner.spec.name, old.port);
             return Err(hinted(Code::AlreadyExists, message, Some("to change it, add --replace")));
@@ -142,7 +156,7 @@ fn creation(
             commands.push(update(state, owner, Some(old), None)?);
         }
     }
-    let last = update(state, &service, present.map(|(_, old)| old), Some(spec.clone()))?;
+    let last = update(state, &service, present.map(|(_, old)| old), Some(spec))?;
     // An update without changes would lose the previous spec, or resume a paused update.
     if !matches!(&last, Command::UpdateService { spec, .. } if spec.routes == service.spec.routes) {
         commands.push(last);
@@ -160,7 +174,7 @@ fn update(
     let routes = kept.map(route::spec).chain(added).collect();
     let request = v1::UpdateServiceRequest {
         spec: Some(v1::ServiceSpec { routes, ..Default::default() }),
-        schema_level: weft_proto::convert::level::LEVEL,
+        schema_level: level::LEVEL,
         update_mask: Some(FieldMask { paths: vec!["routes".to_owned()] }),
         ..Default::default()
     };
@@ -225,6 +239,7 @@ impl<'a> View<'a> {
             service: service.spec.name.clone(),
             url: route.url(),
             certificate: self.tls(route).map(certificate),
+            stats: None,
         }
     }
 

@@ -53,6 +53,11 @@ fn roots(pem: &str) -> RootCertStore {
     roots
 }
 
+/// An answer with 5xx, which the library would try to read as a good one.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}{1}")]
+pub(crate) struct Unavailable(StatusCode, String);
+
 #[derive(Clone)]
 pub(crate) struct Authority {
     client: Client<HttpsConnector<HttpConnector>, BodyWrapper<Bytes>>,
@@ -84,11 +89,22 @@ impl Authority {
 
     async fn send(self, request: Request<BodyWrapper<Bytes>>) -> Result<BytesResponse, BoxError> {
         let (parts, body) = self.client.request(request).await?.into_parts();
-        if parts.status == StatusCode::TOO_MANY_REQUESTS {
-            let pause = retry_after(&parts.headers).unwrap_or(weft_model::acme::HOUR);
+        let pause = match parts.status {
+            StatusCode::TOO_MANY_REQUESTS => {
+                retry_after(&parts.headers).or(Some(weft_model::acme::HOUR))
+            }
+            StatusCode::SERVICE_UNAVAILABLE => retry_after(&parts.headers),
+            _ => None,
+        };
+        if let Some(pause) = pause {
             self.pause.store(pause.as_secs().max(1), Ordering::Relaxed);
         }
         let body = Limited::new(body, BYTES_MAX).collect().await?.to_bytes();
+        if parts.status.is_server_error() {
+            let problem = serde_json::from_slice::<serde_json::Value>(&body).unwrap_or_default();
+            let detail = problem["detail"].as_str().map(|text| format!(": {text}"));
+            return Err(Unavailable(parts.status, detail.unwrap_or_default()).into());
+        }
         Ok(BytesResponse { parts, body: Box::new(body) })
     }
 }

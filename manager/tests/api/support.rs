@@ -164,6 +164,20 @@ impl AgentService for Agent {
         Ok(Response::new(Box::pin(answers)))
     }
 
+    async fn edge_stats(
+        &self,
+        _: Request<weft_proto::v1::EdgeStatsRequest>,
+    ) -> Answer<weft_proto::v1::EdgeStatsResponse> {
+        Err(Status::unimplemented(""))
+    }
+
+    async fn edge_logs(
+        &self,
+        _: Request<weft_proto::v1::RouteLogsRequest>,
+    ) -> Answer<weft_proto::v1::RouteLogsResponse> {
+        Err(Status::unimplemented(""))
+    }
+
     async fn links(&self, _: Request<AgentLinksRequest>) -> Answer<NodeLinksResponse> {
         let hostname = "a peer of the agent".to_owned();
         let peers = vec![TunnelPeer { hostname, ..TunnelPeer::default() }];

@@ -3,16 +3,22 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
 
 use super::{Item, Items, Key, label_hash};
 use crate::{
     id::AttachmentId,
     object::{Node, Service},
+    schema::{Level, is_default},
     secret::SecretData,
-    spec::Route,
+    spec::{Route, RouteTls},
     state::State,
 };
+
+/// Level from which the hosts of one secret share a copy of it.
+const SHARED_CERTIFICATES: Level = 3;
 
 /// The routes of a service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,6 +26,11 @@ pub struct RoutesItem {
     pub routes: Vec<Route>,
     /// [`crate::Task::routes`] of the tasks that an update with other ports has yet to replace.
     pub earlier: BTreeMap<AttachmentId, Arc<BTreeMap<String, u16>>>,
+    /// By [`Route::basic_auth`]: a salt, and SHA-256 of it followed by each login.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub passwords: BTreeMap<String, (String, Vec<[u8; 32]>)>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub trusted_proxies: Vec<IpNet>,
 }
 
 /// The host of some routes. Unlike secrets it is saved on the node's disk, so that HTTPS works after
@@ -29,6 +40,9 @@ pub struct HostItem {
     pub name: String,
     /// Chain and private key, as PEM.
     pub certificate: Option<SecretData>,
+    /// The host whose item has the certificate instead.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub certificate_of: Option<String>,
     /// See [`crate::acme::OpenOrder::challenge`].
     pub challenge: Option<(String, String)>,
 }
@@ -46,11 +60,20 @@ impl State {
         for service in self.publishing_services().filter(|it| !it.spec.routes.is_empty()) {
             items.insert(Key::Routes(service.id), Item::Routes(self.routes_item(service)));
         }
+        let mut first_hosts = BTreeMap::new();
         for (host, tls) in self.routed_hosts() {
+            let is_shared =
+                matches!(tls, RouteTls::Secret(_)) && self.level() >= SHARED_CERTIFICATES;
+            let first =
+                Some(*first_hosts.entry(tls).or_insert(host)).filter(|it| is_shared && *it != host);
             let order = self.host_certificate(host).and_then(|it| it.order.as_ref());
             let item = HostItem {
                 name: host.to_owned(),
-                certificate: self.served_certificate(host, tls).cloned(),
+                certificate: self
+                    .served_certificate(host, tls)
+                    .filter(|_| first.is_none())
+                    .cloned(),
+                certificate_of: first.map(str::to_owned),
                 challenge: order.and_then(|order| order.challenge.clone()),
             };
             items.insert(Key::Host(label_hash(cluster.id, host)), Item::Host(item));
@@ -64,6 +87,23 @@ impl State {
         });
         // The ingress network is the last one of a task.
         let earlier = earlier.filter_map(|it| Some((*it.attachments.last()?, it.routes.clone())));
-        RoutesItem { routes: service.spec.routes.clone(), earlier: earlier.collect() }
+        let protected = service.spec.routes.iter().filter(|route| !route.basic_auth.is_empty());
+        let passwords = protected.filter_map(|route| {
+            let secret = self.route_secret(&route.basic_auth)?;
+            let salt = secret.id.to_string();
+            let hash =
+                |login| Sha256::new().chain_update(&salt).chain_update(login).finalize().into();
+            let hashes = secret.data.logins().ok()?.into_iter().map(hash).collect();
+            Some((route.basic_auth.clone(), (salt, hashes)))
+        });
+        RoutesItem {
+            routes: service.spec.routes.clone(),
+            earlier: earlier.collect(),
+            passwords: passwords.collect(),
+            trusted_proxies: self
+                .cluster()
+                .map(|it| it.spec.trusted_proxies.clone())
+                .unwrap_or_default(),
+        }
     }
 }

@@ -48,6 +48,9 @@ pub struct ClusterSpec {
     /// PEM certificates to trust for that URL, besides those of the host.
     #[serde(default, skip_serializing_if = "is_default")]
     pub acme_ca: Option<String>,
+    /// Proxies in front of the routes, which tell the address of the client.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub trusted_proxies: Vec<IpNet>,
     /// Whether administrators may add faults.
     #[serde(default, skip_serializing_if = "is_default")]
     pub allow_faults: bool,
@@ -96,6 +99,7 @@ impl Default for ClusterSpec {
             manual_ingress: false,
             acme_directory: None,
             acme_ca: None,
+            trusted_proxies: Vec::new(),
             allow_faults: false,
             encrypt_ingress: false,
             daemon_grace_period: None,

@@ -217,6 +217,7 @@ fields! {
     CertExpiry: Setting("cert-expiry"),
     AcmeDirectory: Setting("acme-directory"),
     AcmeCa: Setting("acme-ca"),
+    TrustedProxy: Setting("trusted-proxy"),
     DaemonGracePeriod: Setting("daemon-grace-period"),
     DownAfter: Setting("down-after"),
     SwarmTuning: Phrase("swarm tuning"),

@@ -60,7 +60,7 @@ pub use port::{PublishMode, SERVICE_PORTS_MAX, ServicePort};
 pub use protocol::{InvalidWord, Protocol};
 pub use publish::check_port_count;
 pub use restart::Restart;
-pub use route::{HTTP_PORT, HTTPS_PORT, Route, RouteTls};
+pub use route::{HTTP_PORT, HTTPS_PORT, PREFIXES_MAX, Route, RouteTls};
 pub use run::{EndpointSpec, Link, NetworkMode, PublishSpec, RunSpec};
 pub use schedule::Schedule;
 pub use security::{APPARMOR_OF_DOCKER, APPARMOR_UNCONFINED};

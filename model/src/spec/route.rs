@@ -2,9 +2,11 @@
 
 use std::{collections::BTreeSet, fmt, net::Ipv4Addr};
 
+use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
 use super::{Field, Invalid};
+use crate::schema::is_default;
 
 pub const HTTP_PORT: u16 = 80;
 pub const HTTPS_PORT: u16 = 443;
@@ -13,6 +15,8 @@ const ROUTES_MAX: usize = 100;
 const HOST_MAX: usize = 253;
 const LABEL_MAX: usize = 63;
 const PATH_MAX: usize = 255;
+/// Maximum length of a list of networks. The edge searches it for each request.
+pub const PREFIXES_MAX: usize = 256;
 
 /// Origin of the certificate of a route. Of those of one host, the smallest is used.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -34,6 +38,15 @@ pub struct Route {
     /// TCP port of the tasks.
     pub port: u16,
     pub tls: RouteTls,
+    /// `[SCHEME://]HOST[/PATH]` to which clients are sent; empty: the tasks answer.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub redirect: String,
+    /// The clients that may use the route; empty: all.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub allow: Vec<IpNet>,
+    /// Name of a secret with lines of `USER:PASSWORD`; empty: the route asks for none.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub basic_auth: String,
 }
 
 /// Writes the name of the route, which is unique in the cluster.
@@ -62,6 +75,45 @@ impl Route {
     /// Returns whether the certificate is in the secret with this name.
     pub fn uses_secret(&self, name: &str) -> bool {
         matches!(&self.tls, RouteTls::Secret(own) if own.eq_ignore_ascii_case(name))
+    }
+
+    /// Returns the URL of the redirect.
+    pub fn location(&self) -> Option<String> {
+        Some(&self.redirect).filter(|to| !to.is_empty()).map(|to| match self.tls {
+            _ if to.contains("://") => to.clone(),
+            RouteTls::Off => format!("http://{to}"),
+            RouteTls::Acme | RouteTls::Secret(_) => format!("https://{to}"),
+        })
+    }
+
+    pub fn is_guarded(&self) -> bool {
+        !self.allow.is_empty() || !self.basic_auth.is_empty()
+    }
+
+    fn check_options(&self) -> Result<(), Invalid> {
+        let invalid =
+            |reason: &str, hint: &str| Err(Invalid::new(Field::Route, self, reason).hint(hint));
+        if !self.basic_auth.is_empty() && self.tls == RouteTls::Off {
+            return invalid("would send passwords in the clear", "turn TLS on");
+        }
+        if self.redirect.is_empty() {
+            return Ok(());
+        }
+        let (host, path) = Self::split(&self.redirect);
+        let to = Self { host, path, tls: RouteTls::Off, ..self.clone() };
+        if to.check().is_err() || to.host.starts_with('*') {
+            return invalid("the redirect is not HOST[/PATH]", "write it like shop.example.com");
+        }
+        if format!("{to}/").starts_with(&format!("{self}/")) {
+            return invalid("redirects to itself", "name another host; HTTP goes to HTTPS anyway");
+        }
+        if self.is_guarded() {
+            return invalid(
+                "a redirect cannot be restricted",
+                "restrict the route that it leads to",
+            );
+        }
+        Ok(())
     }
 
     fn check(&self) -> Result<(), Invalid> {
@@ -114,6 +166,7 @@ pub(super) fn check_routes(routes: &[Route], obstacle: Option<&str>) -> Result<(
     let mut seen = BTreeSet::new();
     for route in routes {
         route.check()?;
+        route.check_options()?;
         let twice = (!seen.insert((&route.host, &route.path))).then_some("is given twice");
         if let Some(reason) = obstacle.or(twice) {
             return Err(Invalid::new(Field::Route, route, reason));

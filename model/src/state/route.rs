@@ -59,13 +59,13 @@ impl State {
     /// Returns the chain and key that the edges use for a host.
     pub fn served_certificate(&self, host: &str, tls: &RouteTls) -> Option<&SecretData> {
         match tls {
-            RouteTls::Secret(name) => Some(&self.certificate_secret(name)?.data),
+            RouteTls::Secret(name) => Some(&self.route_secret(name)?.data),
             RouteTls::Acme => Some(&self.host_certificate(host)?.issued.as_ref()?.pem),
             RouteTls::Off => None,
         }
     }
 
-    fn certificate_secret(&self, name: &str) -> Option<&Arc<Secret>> {
+    pub fn route_secret(&self, name: &str) -> Option<&Arc<Secret>> {
         self.secrets(SecretKind::Secret).find(|it| it.spec.name.eq_ignore_ascii_case(name))
     }
 
@@ -143,9 +143,13 @@ impl State {
                     hint: format!("choose another host or path, or: weft route rm {route}"),
                 });
             }
-            if let RouteTls::Secret(name) = &route.tls {
+            let certificate =
+                if let RouteTls::Secret(name) = &route.tls { Some(name) } else { None };
+            for name in
+                certificate.into_iter().chain([&route.basic_auth]).filter(|it| !it.is_empty())
+            {
                 let missing = || not_found("secret", crate::spec::escape(name, 100));
-                self.certificate_secret(name).ok_or_else(missing)?;
+                self.route_secret(name).ok_or_else(missing)?;
             }
         }
         if !spec.routes.is_empty() && others().count() + spec.routes.len() > ROUTES_MAX {
@@ -172,7 +176,10 @@ impl State {
             if let Some(((port, target), name)) =
                 all.find_map(|it| Some((published(it)?, &it.name)))
             {
-                let hint = format!("weft service update --publish-rm {target} {name}");
+                let hint = match *name == spec.name && crate::stack::name(&spec.labels).is_some() {
+                    true => format!("remove {port}:{target} from `ports`: the route replaces it"),
+                    false => format!("weft service update --publish-rm {target} {name}"),
+                };
                 let why = format!("service {name} publishes port {port}");
                 return Err(Rejected::Forbidden { what, why, hint });
             }

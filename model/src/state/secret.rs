@@ -40,7 +40,7 @@ impl State {
     pub fn secret_users(&self, id: SecretId) -> impl Iterator<Item = (&Arc<Service>, u64)> {
         let secret = self.secret(id);
         self.services().filter_map(move |service| {
-            let certificate = secret.filter(|it| it.is_certificate_of(&service.spec));
+            let certificate = secret.filter(|it| it.is_used_by_routes(&service.spec));
             let versions =
                 service.spec.container.secret_versions().chain(certificate.map(|it| it.newest()));
             Some((service, versions.filter(|version| version.id == id).min()?.number))

@@ -46,6 +46,7 @@ pub fn spec(spec: &ClusterSpec) -> v1::ClusterSpec {
         allow_faults,
         acme_directory,
         acme_ca,
+        trusted_proxies,
         // The API shows the ingress network itself.
         manual_ingress: _,
         encrypt_ingress: _,
@@ -64,6 +65,7 @@ pub fn spec(spec: &ClusterSpec) -> v1::ClusterSpec {
         autolock: autolock.is_some(),
         acme_directory: acme_directory.unwrap_or_default(),
         acme_ca: acme_ca.unwrap_or_default(),
+        trusted_proxies: trusted_proxies.iter().map(ToString::to_string).collect(),
         allow_faults,
         swarm_tuning: Some(v1::SwarmTuning { values: swarm_tuning }),
         daemon_grace_period: Some(value::duration(daemon_grace_period.unwrap_or(DAEMON_GRACE))),
@@ -137,6 +139,7 @@ pub fn spec_of_update(
         allow_faults,
         acme_directory,
         acme_ca,
+        trusted_proxies,
         // The caller reads the rest.
         autolock: _,
         version: _,
@@ -152,6 +155,10 @@ pub fn spec_of_update(
     let given = |text: &String| !text.is_empty();
     next.acme_directory = acme_directory.or(next.acme_directory).filter(given);
     next.acme_ca = acme_ca.or(next.acme_ca).filter(given);
+    if !trusted_proxies.is_empty() {
+        let texts = Vec::from_iter(trusted_proxies.into_iter().filter(given));
+        next.trusted_proxies = super::route::prefixes(Field::TrustedProxy, &texts)?;
+    }
     next.encrypt_overlays = encrypt_overlays.unwrap_or(next.encrypt_overlays);
     if let Some(port) = wireguard_port {
         next.wireguard_port = self::wireguard_port(port)?;

@@ -115,7 +115,7 @@ fn keep(new: &mut DynamicMessage, present: &DynamicMessage, level: Level, kept: 
 }
 
 /// Finds an item in its former list, whose order may differ. A mount with other settings is known by
-/// its source: without its driver it would be another, empty volume.
+/// its source: without its driver it would be another, empty volume. A route is known by its name.
 fn former_self<'a>(
     item: &DynamicMessage,
     list: &'a [Value],
@@ -127,11 +127,13 @@ fn former_self<'a>(
         keep(&mut completed, former, level, &mut Vec::new());
         completed.encode_to_vec() == former.encode_to_vec()
     };
-    let has_source = |former: &&DynamicMessage| {
-        item.has_field_by_name("source")
-            && item.get_field_by_name("source") == former.get_field_by_name("source")
+    let has_key = |former: &&DynamicMessage| {
+        ["source", "name"].into_iter().any(|key| {
+            item.has_field_by_name(key)
+                && item.get_field_by_name(key) == former.get_field_by_name(key)
+        })
     };
-    all().find(is_unchanged).or_else(|| all().find(has_source))
+    all().find(is_unchanged).or_else(|| all().find(has_key))
 }
 
 #[cfg(test)]

@@ -1,6 +1,9 @@
 //! Routes of services.
 
-use weft_model::spec::{Field, Invalid, Route, RouteTls};
+use std::{net::IpAddr, ops::AddAssign};
+
+use ipnet::IpNet;
+use weft_model::spec::{Field, Invalid, PREFIXES_MAX, Route, RouteTls};
 
 use crate::v1;
 
@@ -13,6 +16,9 @@ pub fn spec(route: &Route) -> v1::RouteSpec {
             RouteTls::Acme | RouteTls::Off => String::new(),
         },
         no_tls: route.tls == RouteTls::Off,
+        redirect: route.redirect.clone(),
+        allow: route.allow.iter().map(ToString::to_string).collect(),
+        basic_auth: route.basic_auth.clone(),
     }
 }
 
@@ -24,7 +30,7 @@ pub fn specs_of(wire: &[v1::RouteSpec]) -> Result<Vec<Route>, Invalid> {
 }
 
 fn spec_of(wire: &v1::RouteSpec) -> Result<Route, Invalid> {
-    let v1::RouteSpec { name, port, certificate, no_tls } = wire;
+    let v1::RouteSpec { name, port, certificate, no_tls, redirect, allow, basic_auth } = wire;
     let invalid = |reason| Invalid::new(Field::Route, name, reason);
     let port = u16::try_from(*port).ok().filter(|port| *port != 0);
     let port = port.ok_or_else(|| invalid("the port of the tasks must be from 1 to 65535"))?;
@@ -40,5 +46,49 @@ fn spec_of(wire: &v1::RouteSpec) -> Result<Route, Invalid> {
         ));
     }
     let (host, path) = Route::split(name);
-    Ok(Route { host, path, port, tls })
+    let (redirect, allow) =
+        (redirect.trim_end_matches('/').to_owned(), prefixes(Field::Route, allow)?);
+    Ok(Route { host, path, port, tls, redirect, allow, basic_auth: basic_auth.clone() })
+}
+
+/// Parses addresses and CIDRs.
+pub(super) fn prefixes(field: Field, texts: &[String]) -> Result<Vec<IpNet>, Invalid> {
+    if let Some(text) = texts.get(PREFIXES_MAX) {
+        return Err(Invalid::new(field, text, format!("at most {PREFIXES_MAX} networks")));
+    }
+    let parse = |text: &str| {
+        let net = text.parse::<IpNet>().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
+        net.map(|net| net.trunc()).map_err(|_| {
+            Invalid::new(field.clone(), text, "is no address or CIDR")
+                .hint("write it like 192.0.2.0/24")
+        })
+    };
+    texts.iter().map(|text| parse(text.trim())).collect()
+}
+
+impl AddAssign for v1::RequestCounts {
+    fn add_assign(&mut self, other: Self) {
+        self.requests = self.requests.saturating_add(other.requests);
+        self.client_errors = self.client_errors.saturating_add(other.client_errors);
+        self.errors = self.errors.saturating_add(other.errors);
+    }
+}
+
+impl v1::RequestCounts {
+    pub fn error_ratio(&self) -> f64 {
+        self.errors as f64 / self.requests.max(1) as f64
+    }
+}
+
+impl AddAssign for v1::RouteStats {
+    fn add_assign(&mut self, other: Self) {
+        *self.recent.get_or_insert_default() += other.recent.unwrap_or_default();
+        *self.total.get_or_insert_default() += other.total.unwrap_or_default();
+        self.requests_per_second += other.requests_per_second;
+        for (bound, count) in other.times {
+            let sum = self.times.entry(bound).or_default();
+            *sum = sum.saturating_add(count);
+        }
+        other.tasks.into_iter().for_each(|(task, it)| *self.tasks.entry(task).or_default() += it);
+    }
 }

@@ -3,7 +3,7 @@
 use weft_operations::{
     condition::Condition,
     overview::Problem,
-    routes::{certificate_text, condition},
+    routes::{certificate_condition, certificate_text, condition, failure, figures, target_text},
 };
 use weft_proto::v1::Route;
 
@@ -25,12 +25,16 @@ pub(super) fn table(page: &mut Draft<'_>, mut routes: Vec<&Route>) {
     }
     routes.sort_by_cached_key(|route| finding(cluster, route).is_none());
     page.table(page.part("Routes", routes), |route| {
-        let port = route.spec.as_ref().map_or(0, |spec| spec.port);
+        let [rate, _, errors, median, slow] = figures(route);
         let certificate = text(certificate_text(route.certificate.as_ref(), cluster.at));
         vec![
             ("Route", text(&route.url)),
-            ("Target", text(format!("{}:{port}", route.service)).to("services", &route.service)),
-            ("Certificate", certificate.bad_if(finding(cluster, route).is_some())),
+            ("Target", text(target_text(route)).to("services", &route.service)),
+            ("Requests", text(rate)),
+            ("5xx", text(errors).bad_if(failure(route).is_some())),
+            ("P50", text(median)),
+            ("P99", text(slow)),
+            ("Certificate", certificate.bad_if(certificate_condition(route, cluster.at).is_some())),
             ("Issuer", text(route.certificate.as_ref().map_or("", |it| &it.issuer))),
         ]
     });

@@ -5,10 +5,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use serde::de::DeserializeOwned;
 use tokio::net::UnixStream;
 
 use crate::{
     config::{Config, Status},
+    counts::RouteCounts,
+    journal::{Entry, Selection},
     message::{self, Call, SOCKET},
 };
 
@@ -42,10 +45,19 @@ impl Client {
 
     /// Returns when the ports are free. The process ends within five seconds.
     pub async fn stop(&self) -> Result<(), ClientError> {
-        self.call(&Call::Stop).await.map(drop)
+        self.call::<Status>(&Call::Stop).await.map(drop)
     }
 
-    async fn call(&self, call: &Call) -> Result<Status, ClientError> {
+    pub async fn counts(&self) -> Result<Vec<RouteCounts>, ClientError> {
+        self.call(&Call::Counts).await
+    }
+
+    /// Returns the last requests, the newest first.
+    pub async fn requests(&self, wanted: Selection) -> Result<Vec<Entry>, ClientError> {
+        self.call(&Call::Requests(wanted)).await
+    }
+
+    async fn call<T: DeserializeOwned>(&self, call: &Call) -> Result<T, ClientError> {
         let attempt = || {
             message::in_time(async {
                 let mut stream = UnixStream::connect(&self.socket).await?;

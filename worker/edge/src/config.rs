@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeMap, fmt, net::SocketAddr, os::unix::fs::MetadataExt};
 
+use ipnet::IpNet;
 use rustls::{
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
     sign::CertifiedKey,
@@ -19,6 +20,8 @@ pub struct Config {
     /// The name of the abstract Unix socket that gets connections for the cluster port. Each starts
     /// with a line that has the client's address and port.
     pub cluster: Option<String>,
+    /// Peers whose `X-Forwarded-For` and `X-Forwarded-Proto` count.
+    pub trusted_proxies: Vec<IpNet>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +35,29 @@ pub struct Route {
     pub tasks: Vec<SocketAddr>,
     /// Whether requests without TLS are redirected to HTTPS.
     pub redirect: bool,
+    /// The URL to which all requests are redirected, with the rest of their path.
+    pub location: Option<String>,
+    /// Identifies the tasks in counts, because addresses are reused.
+    pub task_ids: BTreeMap<SocketAddr, String>,
+    pub guard: Option<Guard>,
+}
+
+/// The restrictions of a route.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Guard {
+    /// Replaces [`Route::tasks`], so that an edge that ignores the guard has no task to expose.
+    pub tasks: Vec<SocketAddr>,
+    /// Empty: all clients.
+    pub allow: Vec<IpNet>,
+    pub passwords: Option<Passwords>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Passwords {
+    pub salt: String,
+    /// SHA-256 of the salt followed by `USER:PASSWORD`.
+    pub hashes: Vec<[u8; 32]>,
 }
 
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

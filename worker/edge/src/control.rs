@@ -15,7 +15,7 @@ use crate::{
     message::{self, Call},
     shared::Shared,
     sockets::Sockets,
-    table::Table,
+    table::{Table, Target},
     tls,
 };
 
@@ -82,6 +82,15 @@ impl Control {
         match call {
             Call::Set(config) => self.set(config)?,
             Call::Status => {}
+            Call::Counts => {
+                let all = Vec::from_iter(self.shared.table.load().targets().map(Target::counts));
+                reply(caller, all);
+                return Ok(None);
+            }
+            Call::Requests(wanted) => {
+                reply(caller, self.shared.journal.read(&wanted));
+                return Ok(None);
+            }
             Call::Stop => return Ok(Some(End::Stopped(caller))),
             Call::Succeed => {
                 let serves = message::in_time(async {
@@ -104,4 +113,9 @@ impl Control {
         self.shared.end();
         self.status
     }
+}
+
+/// Sends a long answer without holding up the next call.
+fn reply(mut caller: UnixStream, answer: impl serde::Serialize + Send + Sync + 'static) {
+    tokio::spawn(async move { message::in_time(message::write(&mut caller, &answer)).await });
 }

@@ -20,6 +20,7 @@ pub const MAX_HEAD: usize = 64 << 10;
 /// What tasks are told about a client's connection.
 pub struct Origin {
     pub secure: bool,
+    pub address: IpAddr,
     client: HeaderValue,
     port: HeaderValue,
     scheme: HeaderValue,
@@ -33,6 +34,7 @@ impl Origin {
         let node = if client.is_ipv6() { format!("\"[{client}]\"") } else { client.to_string() };
         Ok(Self {
             secure,
+            address: client,
             client: client.to_string().try_into()?,
             port: port.into(),
             scheme: HeaderValue::from_static(scheme),
@@ -208,7 +210,7 @@ fn is_repeated(headers: &HeaderMap, name: HeaderName) -> bool {
     headers.get_all(name).iter().nth(1).is_some()
 }
 
-fn tokens(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &[u8]> {
+pub fn tokens(headers: &HeaderMap, name: HeaderName) -> impl DoubleEndedIterator<Item = &[u8]> {
     let lines = headers.get_all(name).into_iter();
     lines.flat_map(|line| line.as_bytes().split(|byte| *byte == b',')).map(<[u8]>::trim_ascii)
 }

@@ -9,6 +9,7 @@
 
 #![deny(unsafe_code)]
 
+mod access;
 mod activity;
 mod admission;
 mod body;
@@ -16,9 +17,11 @@ mod client;
 mod config;
 mod connection;
 mod control;
+mod counts;
 #[doc(hidden)]
 pub mod fuzzing;
 mod headers;
+mod journal;
 mod listener;
 mod message;
 mod options;
@@ -28,13 +31,16 @@ mod refusal;
 mod shared;
 mod sockets;
 mod table;
+mod task_stream;
 mod tls;
 mod tunnel;
 mod upload;
 mod upstream;
 
 pub use client::{Client, ClientError};
-pub use config::{Certificate, Config, Route, Status, program};
+pub use config::{Certificate, Config, Guard, Passwords, Route, Status, program};
+pub use counts::{BUCKETS, Counts, RouteCounts};
+pub use journal::{Entry, Selection};
 pub use message::SOCKET;
 pub use options::{Limits, Options, VERB};
 pub use process::{main, main_with};

@@ -9,7 +9,7 @@ use tokio::{
     net::UnixStream,
 };
 
-use crate::config::Config;
+use crate::{config::Config, journal::Selection};
 
 /// Name of the control socket in the run directory.
 pub const SOCKET: &str = "edge.sock";
@@ -21,6 +21,10 @@ pub enum Call {
     Set(Config),
     Status,
     Stop,
+    /// The answer is a list of `RouteCounts`.
+    Counts,
+    /// The answer is a list of `Entry`.
+    Requests(Selection),
     /// The answers are the listening sockets and an `Option<Config>`. The successor sends one byte
     /// when it serves, and keeps the connection open as long as it runs.
     Succeed,

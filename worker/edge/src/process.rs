@@ -75,7 +75,7 @@ async fn run(options: &Options, mut limits: Limits) -> io::Result<()> {
     weft_os::confine::EDGE.confine(&options.run_dir).map_err(failed("give up root"))?;
 
     let shared = Arc::new(Shared::new(limits, status.https.port()));
-    tokio::spawn(Arc::clone(&shared).close_idle_connections());
+    tokio::spawn(Arc::clone(&shared).expire());
     let mut control = Control::new(sockets, Arc::clone(&shared), status);
     if let Some(predecessor) = &mut predecessor {
         let succeed = message::in_time(async {

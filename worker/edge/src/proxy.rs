@@ -1,10 +1,14 @@
 //! Answers a request: with a challenge, a redirect, the response of a task, or a refusal.
 
-use std::sync::Arc;
+use std::{
+    net::IpAddr,
+    sync::Arc,
+    time::{Instant, SystemTime},
+};
 
 use http::{
-    HeaderValue, Method, Request, Response, StatusCode, Uri, Version,
-    header::{CONNECTION, CONTENT_TYPE, LOCATION, UPGRADE},
+    HeaderValue, Method, Request, Response, StatusCode, Version,
+    header::{CONNECTION, CONTENT_TYPE, LOCATION, UPGRADE, WWW_AUTHENTICATE},
 };
 use hyper::{
     body::Incoming,
@@ -13,11 +17,13 @@ use hyper::{
 use hyper_util::rt::TokioIo;
 
 use crate::{
-    BoxError,
+    BoxError, access,
     activity::Activity,
     admission::Ticket,
     body::Answer,
+    counts::Counter,
     headers::{self, Origin},
+    journal::{self, Entry},
     refusal::Refusal,
     shared::Shared,
     tunnel,
@@ -36,6 +42,14 @@ pub struct Proxy {
     _ticket: Ticket,
 }
 
+/// How far a request has come.
+struct Trail {
+    began: Instant,
+    client: IpAddr,
+    route: Option<Arc<Counter>>,
+    task: Option<Arc<Counter>>,
+}
+
 impl Proxy {
     pub fn new(shared: Arc<Shared>, origin: Origin, ticket: Ticket) -> Self {
         Self { shared, activity: Arc::default(), origin, _ticket: ticket }
@@ -44,10 +58,14 @@ impl Proxy {
     pub async fn answer(self: &Arc<Self>, request: Request<Incoming>) -> Response<Answer> {
         let _waiting = self.activity.wait_for_task();
         let (version, is_head) = (request.version(), request.method() == Method::HEAD);
-        let result = self.relay(request).await;
+        let line = journal::line(&request);
+        let mut trail =
+            Trail { began: Instant::now(), client: self.origin.address, route: None, task: None };
+        let result = self.relay(request, &mut trail).await;
         let is_last = self.shared.ending.initialized()
             || result.as_ref().is_err_and(|refusal| refusal.ends_connection());
-        let mut response = result.unwrap_or_else(|why| text(why.status(), format!("{why}\n")));
+        let mut response = result.unwrap_or_else(refusal);
+        self.record(trail, line, response.status());
         if version == Version::HTTP_2 {
             // hyper leaves out the body only in HTTP/1.
             if is_head {
@@ -59,21 +77,44 @@ impl Proxy {
         response
     }
 
+    /// Counts an answer. A request whose client has hung up does not get here.
+    fn record(&self, trail: Trail, line: String, status: StatusCode) {
+        let Trail { began, client, route: Some(route), task } = trail else { return };
+        let (time, duration) = (SystemTime::now(), began.elapsed());
+        task.iter().chain([&route]).for_each(|counter| counter.add(status, duration));
+        self.shared.journal.add(Entry {
+            time,
+            route,
+            task,
+            client,
+            line,
+            status: status.as_u16(),
+            duration,
+        });
+    }
+
     async fn relay(
         self: &Arc<Self>,
         mut request: Request<Incoming>,
+        trail: &mut Trail,
     ) -> Result<Response<Answer>, Refusal> {
         let host = headers::check(&request)?;
-        if let Some(response) = self.own_answer(&host.name, request.uri())? {
+        let forwarded = access::behind_proxy(
+            &self.origin,
+            request.headers(),
+            &self.shared.table.load().trusted_proxies,
+        );
+        let origin = forwarded.as_ref().unwrap_or(&self.origin);
+        if let Some(response) = self.own_answer(&host.name, &mut request, origin, trail)? {
             return Ok(response);
         }
-        headers::for_task(&mut request, &host, &self.origin).map_err(|_| Refusal::Path)?;
+        headers::for_task(&mut request, &host, origin).map_err(|_| Refusal::Path)?;
         let client = request.headers().contains_key(UPGRADE).then(|| upgrade::on(&mut request));
         // A stream of gRPC may be silent for hours.
         let patience =
             (request.version() != Version::HTTP_2).then_some(self.shared.limits.patience);
         let request = request.map(|body| Upload::new(body, patience));
-        let (mut response, lease) = self.send(&host.name, request).await?;
+        let (mut response, lease) = self.send(&host.name, request, trail).await?;
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
             let client = client.ok_or(Refusal::BadResponse)?;
             tokio::spawn(Arc::clone(self).join(client, upgrade::on(&mut response)));
@@ -84,12 +125,24 @@ impl Proxy {
         Ok(response.map(|body| Answer::Relayed { body, activity, waiting: None, _lease: lease }))
     }
 
-    fn own_answer(&self, host: &str, uri: &Uri) -> Result<Option<Response<Answer>>, Refusal> {
-        let table = self.shared.table.load();
+    fn own_answer(
+        &self,
+        host: &str,
+        request: &mut Request<Incoming>,
+        origin: &Origin,
+        trail: &mut Trail,
+    ) -> Result<Option<Response<Answer>>, Refusal> {
+        let (table, uri) = (self.shared.table.load(), request.uri());
         if let Some(authorization) = table.challenge(uri.path()) {
             return Ok(Some(text(StatusCode::OK, authorization.clone())));
         }
-        if self.origin.secure || !table.find(host, uri.path())?.redirect {
+        let target = table.find(host, uri.path())?;
+        (trail.client, trail.route) = (origin.address, Some(Arc::clone(&target.counter)));
+        let moved = target.moved(uri);
+        if moved.is_none() && (origin.secure || !target.redirect) {
+            if let Some(guard) = &target.guard {
+                access::admit(guard, origin, request.headers_mut())?;
+            }
             return Ok(None);
         }
         let path = uri.path_and_query().map_or("/", |path| path.as_str().trim_start_matches('*'));
@@ -99,7 +152,7 @@ impl Proxy {
         };
         let response = Response::builder().status(StatusCode::PERMANENT_REDIRECT);
         response
-            .header(LOCATION, location)
+            .header(LOCATION, moved.unwrap_or(location))
             .body(Answer::Own(None))
             .map(Some)
             .map_err(|_| Refusal::Path)
@@ -109,12 +162,17 @@ impl Proxy {
         &self,
         host: &str,
         mut request: Request<Upload>,
+        trail: &mut Trail,
     ) -> Result<(Response<Incoming>, Lease), Refusal> {
         let mut tried = Vec::new();
         while tried.len() < ATTEMPTS {
             // The tasks may have been replaced during the last attempt.
             let task = self.shared.table.load().find(host, request.uri().path())?.pick(&tried);
-            let Some(task) = task else { break };
+            let Some((task, counter)) = task else { break };
+            // A task that took no connection has failed, although the next one may answer.
+            if let Some(failed) = trail.task.replace(counter) {
+                failed.add(StatusCode::BAD_GATEWAY, trail.began.elapsed());
+            }
             let address = task.address;
             match task.send(request).await {
                 Ok(answered) => return Ok(answered),
@@ -131,6 +189,15 @@ impl Proxy {
         let (client, task) = (TokioIo::new(client.await?), TokioIo::new(task.await?));
         Ok(tunnel::join(client, task, self.shared.limits.patience).await?)
     }
+}
+
+fn refusal(why: Refusal) -> Response<Answer> {
+    let mut response = text(why.status(), format!("{why}\n"));
+    if why == Refusal::Password {
+        let challenge = HeaderValue::from_static(r#"Basic realm="restricted", charset="UTF-8""#);
+        response.headers_mut().insert(WWW_AUTHENTICATE, challenge);
+    }
+    response
 }
 
 fn text(status: StatusCode, text: String) -> Response<Answer> {

@@ -18,6 +18,10 @@ pub enum Refusal {
     Headers,
     #[error("CONNECT is not supported")]
     Connect,
+    #[error("this address may not use the route")]
+    Address,
+    #[error("the route needs a user name and password")]
+    Password,
     #[error("no route for this host and path")]
     NoRoute,
     #[error("the service has no task that is ready")]
@@ -35,6 +39,8 @@ impl Refusal {
             Self::SlowUpload => StatusCode::REQUEST_TIMEOUT,
             Self::Headers => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
             Self::Connect => StatusCode::METHOD_NOT_ALLOWED,
+            Self::Address => StatusCode::FORBIDDEN,
+            Self::Password => StatusCode::UNAUTHORIZED,
             Self::NoRoute => StatusCode::NOT_FOUND,
             Self::NoTask => StatusCode::SERVICE_UNAVAILABLE,
             Self::Unreachable | Self::BadResponse => StatusCode::BAD_GATEWAY,
@@ -43,6 +49,6 @@ impl Refusal {
 
     /// Returns whether the bytes that follow the request cannot be trusted to start another.
     pub fn ends_connection(self) -> bool {
-        self.status().is_client_error() && self != Self::NoRoute
+        self.status().is_client_error() && !matches!(self, Self::NoRoute | Self::Password)
     }
 }

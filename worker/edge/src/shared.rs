@@ -5,12 +5,13 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use tokio::sync::SetOnce;
 
-use crate::{admission::Admission, options::Limits, table::Table, upstream};
+use crate::{admission::Admission, journal::Journal, options::Limits, table::Table, upstream};
 
 pub struct Shared {
     pub table: ArcSwap<Table>,
     pub admission: Arc<Admission>,
     pub limits: Limits,
+    pub journal: Journal,
     pub https_port: u16,
     /// Set when the process accepts no more connections.
     pub ending: SetOnce<()>,
@@ -20,6 +21,7 @@ impl Shared {
     pub fn new(limits: Limits, https_port: u16) -> Self {
         Self {
             table: ArcSwap::default(),
+            journal: Journal::default(),
             admission: Arc::new(Admission::new(limits.connections)),
             limits,
             https_port,
@@ -31,10 +33,13 @@ impl Shared {
         let _ = self.ending.set(());
     }
 
-    pub async fn close_idle_connections(self: Arc<Self>) {
+    /// Drops idle connections and old counts.
+    pub async fn expire(self: Arc<Self>) {
         loop {
             tokio::time::sleep(upstream::KEEP_IDLE).await;
-            self.table.load().tasks().for_each(upstream::Task::close_idle);
+            let table = self.table.load();
+            table.tasks().for_each(upstream::Task::close_idle);
+            table.targets().for_each(|target| target.counter.advance());
         }
     }
 }

@@ -11,11 +11,14 @@ use std::{
     },
 };
 
+use http::Uri;
+use ipnet::IpNet;
 use percent_encoding::percent_decode_str;
 use rustls::sign::CertifiedKey;
 
 use crate::{
-    config::{Certificate, Config},
+    config::{Certificate, Config, Guard},
+    counts::{Counter, RouteCounts},
     refusal::Refusal,
     upstream::Task,
 };
@@ -28,14 +31,18 @@ pub struct Table {
     tasks: HashMap<SocketAddr, Arc<Task>>,
     challenges: BTreeMap<String, String>,
     pub cluster: Option<String>,
+    pub trusted_proxies: Vec<IpNet>,
     pub unusable: BTreeMap<String, String>,
 }
 
 pub struct Target {
     segments: Vec<Vec<u8>>,
-    tasks: Vec<Arc<Task>>,
+    tasks: Vec<(Arc<Task>, Arc<Counter>)>,
     turn: AtomicUsize,
     pub redirect: bool,
+    location: Option<String>,
+    pub guard: Option<Guard>,
+    pub counter: Arc<Counter>,
 }
 
 impl Table {
@@ -44,13 +51,28 @@ impl Table {
         let mut table = Self {
             challenges: config.challenges.clone(),
             cluster: config.cluster.clone(),
+            trusted_proxies: config.trusted_proxies.clone(),
             ..Self::default()
         };
         for route in &config.routes {
-            let tasks = route.tasks.iter().map(|&address| {
+            let name = format!("{}{}", route.host, route.path);
+            let mut known = old.routes.get(key(&route.host)).into_iter().flatten();
+            let known = known.find(|target| target.counter.name == name);
+            let counters = known
+                .iter()
+                .flat_map(|it| it.tasks.iter().map(|task| &task.1).chain([&it.counter]));
+            let counters: HashMap<_, _> = counters.map(|it| (&it.name, it)).collect();
+            let counter = |name: String| match counters.get(&name) {
+                Some(kept) => Arc::clone(kept),
+                None => Arc::new(Counter::new(name)),
+            };
+            let tasks = route.guard.as_ref().map_or(&route.tasks, |guard| &guard.tasks);
+            let tasks = tasks.iter().map(|&address| {
+                let id =
+                    route.task_ids.get(&address).cloned().unwrap_or_else(|| address.to_string());
                 let kept =
                     || old.tasks.get(&address).cloned().unwrap_or_else(|| Task::new(address));
-                Arc::clone(table.tasks.entry(address).or_insert_with(kept))
+                (Arc::clone(table.tasks.entry(address).or_insert_with(kept)), counter(id))
             });
             let segments = segments(&route.path).filter(|segment| !segment.is_empty());
             table.routes.entry(key(&route.host).to_owned()).or_default().push(Target {
@@ -58,6 +80,9 @@ impl Table {
                 tasks: tasks.collect(),
                 turn: AtomicUsize::new(0),
                 redirect: route.redirect,
+                location: route.location.clone(),
+                guard: route.guard.clone(),
+                counter: counter(name),
             });
         }
         for targets in table.routes.values_mut() {
@@ -84,6 +109,10 @@ impl Table {
 
     pub fn tasks(&self) -> impl Iterator<Item = &Task> {
         self.tasks.values().map(Arc::as_ref)
+    }
+
+    pub fn targets(&self) -> impl Iterator<Item = &Target> {
+        self.routes.values().flatten()
     }
 
     pub fn drain_all_but(&self, new: &Self) {
@@ -124,15 +153,40 @@ impl Table {
 
 impl Target {
     fn covers(&self, mut path: impl Iterator<Item = impl AsRef<[u8]>>) -> bool {
-        self.segments.iter().all(|ours| path.next().is_some_and(|theirs| theirs.as_ref() == ours))
+        // Some servers ignore the case, so `/ADMIN` must not lead past the guard of `/admin`.
+        let is_same = if self.guard.is_some() { <[u8]>::eq_ignore_ascii_case } else { <[u8]>::eq };
+        self.segments
+            .iter()
+            .all(|ours| path.next().is_some_and(|theirs| is_same(theirs.as_ref(), ours)))
+    }
+
+    /// Returns the URL that has replaced this one, if the route is a redirect.
+    pub fn moved(&self, uri: &Uri) -> Option<String> {
+        let mut url = self.location.clone()?;
+        url.extend(uri.path().split('/').skip(1 + self.segments.len()).flat_map(|it| ["/", it]));
+        url.extend(uri.query().into_iter().flat_map(|query| ["?", query]));
+        Some(url)
+    }
+
+    pub fn counts(&self) -> RouteCounts {
+        let (recent, span) = self.counter.recent();
+        let tasks = self.tasks.iter().map(|(_, it)| (it.name.clone(), it.total())).collect();
+        RouteCounts {
+            route: self.counter.name.clone(),
+            total: self.counter.total(),
+            recent,
+            span,
+            tasks,
+        }
     }
 
     /// Returns the next task in turn, and one that has just failed only if there is no other.
-    pub fn pick(&self, except: &[SocketAddr]) -> Option<Arc<Task>> {
+    pub fn pick(&self, except: &[SocketAddr]) -> Option<(Arc<Task>, Arc<Counter>)> {
         let turn = self.turn.fetch_add(1, Relaxed).checked_rem(self.tasks.len())?;
         let (before, after) = self.tasks.split_at(turn);
-        let mut tasks = after.iter().chain(before).filter(|task| !except.contains(&task.address));
-        tasks.clone().find(|task| !task.is_avoided()).or_else(|| tasks.next()).cloned()
+        let mut tasks =
+            after.iter().chain(before).filter(|(task, _)| !except.contains(&task.address));
+        tasks.clone().find(|(task, _)| !task.is_avoided()).or_else(|| tasks.next()).cloned()
     }
 }
 

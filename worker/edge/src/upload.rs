@@ -1,22 +1,28 @@
 //! The body of a request, which fails if it arrives too slowly.
 
 use std::{
+    future::poll_fn,
     pin::Pin,
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
     time::Duration,
 };
 
 use bytes::Bytes;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
-use tokio::time::{Sleep, sleep};
+use tokio::time::{Sleep, sleep, timeout};
 
 use crate::refusal::Refusal;
 
 /// The bytes that earn a client more time.
 const PROGRESS: usize = 1024;
 
+/// How long the rest of a body is read after its task has stopped reading.
+const LINGER: Duration = Duration::from_secs(30);
+
+#[derive(Default)]
 pub struct Upload {
-    body: Incoming,
+    /// `None` if it is empty, or has ended.
+    body: Option<Incoming>,
     patience: Option<Duration>,
     deadline: Option<Pin<Box<Sleep>>>,
     received: usize,
@@ -24,7 +30,21 @@ pub struct Upload {
 
 impl Upload {
     pub fn new(body: Incoming, patience: Option<Duration>) -> Self {
+        let body = Some(body).filter(|body| !body.is_end_stream());
         Self { body, patience, deadline: None, received: 0 }
+    }
+}
+
+/// Clients that are cut off while they send often miss the response.
+impl Drop for Upload {
+    fn drop(&mut self) {
+        // A stream of gRPC has no patience, and ends with its response.
+        let rest = self.body.take().filter(|body| self.patience.is_some() && !body.is_end_stream());
+        if let Some(mut rest) = rest {
+            tokio::spawn(timeout(LINGER, async move {
+                while let Some(Ok(_)) = poll_fn(|it| Pin::new(&mut rest).poll_frame(it)).await {}
+            }));
+        }
     }
 }
 
@@ -36,11 +56,15 @@ impl Body for Upload {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Refusal>>> {
-        let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(context) else {
+        let Some(body) = &mut self.body else { return Poll::Ready(None) };
+        let Poll::Ready(frame) = Pin::new(body).poll_frame(context) else {
             let Some(patience) = self.patience else { return Poll::Pending };
             let deadline = self.deadline.get_or_insert_with(|| Box::pin(sleep(patience)));
-            return deadline.as_mut().poll(context).map(|()| Some(Err(Refusal::SlowUpload)));
+            ready!(deadline.as_mut().poll(context));
+            self.body = None;
+            return Poll::Ready(Some(Err(Refusal::SlowUpload)));
         };
+        self.body.take_if(|_| !matches!(frame, Some(Ok(_))));
         // Trailers are dropped, because some servers add them to the headers.
         let frame = frame.transpose().map_err(|_| Refusal::BrokenUpload)?.filter(Frame::is_data);
         self.received += frame.as_ref().and_then(Frame::data_ref).map_or(0, Bytes::len);
@@ -51,10 +75,10 @@ impl Body for Upload {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
+        self.body.as_ref().is_none_or(Body::is_end_stream)
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
+        self.body.as_ref().map_or(SizeHint::with_exact(0), Body::size_hint)
     }
 }

@@ -9,14 +9,16 @@ use std::{
 
 use http::{Request, Response, Version};
 use hyper::{
-    body::Incoming,
+    body::{Body as _, Incoming},
     client::conn::{http1, http2},
 };
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{net::TcpStream, time::timeout};
 
-use crate::{BoxError, headers::MAX_HEAD, lock, refusal::Refusal, upload::Upload};
+use crate::{
+    BoxError, headers::MAX_HEAD, lock, refusal::Refusal, task_stream::TaskStream, upload::Upload,
+};
 
 /// A request fails if it crosses the task's closing of an idle connection. So this is shorter than
 /// the timeouts of common servers: Gunicorn has 2 seconds, Node.js and Apache have 5.
@@ -90,17 +92,22 @@ impl Task {
                 pooled = Box::pin(self.open(version)).await;
             }
             let Some(mut connection) = pooled.take() else { break };
+            // A task may close an idle connection while the request is on its way.
+            let spare = if is_new { None } else { repetition(&request) };
             let result = match &mut connection {
                 Connection::Http1(sender) => sender.try_send_request(request).await,
                 Connection::Http2(sender) => (**sender).clone().try_send_request(request).await,
             };
             request = match result {
                 Ok(response) => return Ok((response, Lease(Some((self, connection))))),
-                Err(mut error) => error.take_message().ok_or_else(|| {
-                    let of_upload =
-                        error.error().source().and_then(|it| it.downcast_ref().copied());
-                    Failure::Sent(of_upload.unwrap_or(Refusal::BadResponse))
-                })?,
+                Err(mut error) => error
+                    .take_message()
+                    .or(spare.filter(|_| !error.error().is_parse()))
+                    .ok_or_else(|| {
+                        let of_upload =
+                            error.error().source().and_then(|it| it.downcast_ref().copied());
+                        Failure::Sent(of_upload.unwrap_or(Refusal::BadResponse))
+                    })?,
             };
             if is_new {
                 break;
@@ -141,6 +148,16 @@ impl Task {
     }
 }
 
+/// Returns a copy of a request that does no harm if it arrives twice.
+fn repetition(request: &Request<Upload>) -> Option<Request<Upload>> {
+    (request.method().is_safe() && request.body().is_end_stream()).then(|| {
+        let mut copy = Request::new(Upload::default());
+        (*copy.method_mut(), *copy.uri_mut()) = (request.method().clone(), request.uri().clone());
+        (*copy.version_mut(), *copy.headers_mut()) = (request.version(), request.headers().clone());
+        copy
+    })
+}
+
 async fn connect(address: SocketAddr, version: Version) -> Result<Connection, BoxError> {
     let stream = timeout(CONNECT_WITHIN, TcpStream::connect(address)).await??;
     stream.set_nodelay(true)?;
@@ -148,7 +165,7 @@ async fn connect(address: SocketAddr, version: Version) -> Result<Connection, Bo
     let (socket, interval) = (SockRef::from(&stream), Duration::from_secs(10));
     socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(interval).with_interval(interval))?;
     socket.set_tcp_user_timeout(Some(Duration::from_secs(60)))?;
-    let stream = TokioIo::new(stream);
+    let stream = TokioIo::new(TaskStream(stream));
     if version == Version::HTTP_2 {
         let (sender, connection) = http2::Builder::new(TokioExecutor::new())
             .max_header_list_size(MAX_HEAD as u32)
@@ -162,6 +179,9 @@ async fn connect(address: SocketAddr, version: Version) -> Result<Connection, Bo
         return Ok(Connection::Http2(Arc::new(sender)));
     }
     let mut http = http1::Builder::new();
+    // RFC 9112 has a proxy repair these.
+    http.allow_spaces_after_header_name_in_responses(true)
+        .allow_obsolete_multiline_headers_in_responses(true);
     let (sender, connection) =
         http.max_buf_size(MAX_HEAD).title_case_headers(true).handshake(stream).await?;
     tokio::spawn(connection.with_upgrades());

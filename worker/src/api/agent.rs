@@ -9,11 +9,11 @@ use weft_model::{TaskId, spec::Field};
 use weft_proto::{
     convert::{status::invalid, value},
     v1::{
-        AgentLinksRequest, AgentLogsRequest, ContainerLogsRequest, DoctorFinding, DoctorRequest,
-        DoctorResponse, DoctorSeverity, ExecRequest, GetContainerRequest, GetContainerResponse,
-        KillContainerRequest, KillContainerResponse, LinkPath, NodeLinksResponse, ProbeRequest,
-        ProbeResponse, StopContainerRequest, StopContainerResponse, TunnelPeer,
-        agent_service_server::AgentService,
+        self, AgentLinksRequest, AgentLogsRequest, ContainerLogsRequest, DoctorFinding,
+        DoctorRequest, DoctorResponse, DoctorSeverity, ExecRequest, GetContainerRequest,
+        GetContainerResponse, KillContainerRequest, KillContainerResponse, LinkPath,
+        NodeLinksResponse, ProbeRequest, ProbeResponse, StopContainerRequest,
+        StopContainerResponse, TunnelPeer, agent_service_server::AgentService,
     },
 };
 use weft_worker_runtime::{ContainerId, Found};
@@ -21,7 +21,7 @@ use weft_worker_runtime::{ContainerId, Found};
 use super::actions::{self, Actions};
 use super::exec::{self, Answers};
 use super::logs::{self, Records};
-use super::{Reply, RetryCache, Sources, blocking, refusal, simulated};
+use super::{Reply, RetryCache, Sources, blocking, edge, refusal, simulated};
 use crate::diagnostics::doctor::{Facts, Finding, Severity, examine, ping, ports};
 use crate::{network::desired::AssignmentIndex, worker::Worker};
 
@@ -33,6 +33,7 @@ pub struct AgentApi {
     actions: Actions,
     retries: RetryCache,
     gather: Option<Gather>,
+    edge: Option<weft_edge::Client>,
 }
 
 impl AgentApi {
@@ -47,9 +48,14 @@ impl AgentApi {
         self
     }
 
+    #[must_use]
+    pub fn with_edge(self, run_dir: &std::path::Path) -> Self {
+        Self { edge: Some(weft_edge::Client::new(run_dir)), ..self }
+    }
+
     pub fn over(sources: Sources) -> Self {
         let (actions, retries) = (Actions::new(sources.clone()), RetryCache::default());
-        Self { actions, retries, sources, gather: None }
+        Self { actions, retries, sources, gather: None, edge: None }
     }
 
     /// Finds the container of a task. Containers of `weft run` are not visible to managers.
@@ -152,6 +158,19 @@ impl AgentService for AgentApi {
         let found = self.of_task(&start.container).await?;
         let run = self.actions.exec(&found, config, &start, requests);
         exec::once(&self.retries, &start, run).await.map(Response::new)
+    }
+
+    async fn edge_stats(&self, _: Request<v1::EdgeStatsRequest>) -> Reply<v1::EdgeStatsResponse> {
+        edge::stats(self.edge.as_ref().ok_or_else(simulated)?).await.map(Response::new)
+    }
+
+    async fn edge_logs(
+        &self,
+        request: Request<v1::RouteLogsRequest>,
+    ) -> Reply<v1::RouteLogsResponse> {
+        edge::logs(self.edge.as_ref().ok_or_else(simulated)?, request.into_inner())
+            .await
+            .map(Response::new)
     }
 
     async fn links(&self, request: Request<AgentLinksRequest>) -> Reply<NodeLinksResponse> {

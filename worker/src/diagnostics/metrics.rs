@@ -10,6 +10,7 @@
 pub mod family;
 mod of_local;
 mod of_paths;
+pub mod of_routes;
 
 use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 

@@ -18,7 +18,7 @@ use crate::{
         Context,
         converge::{self, Goal, Target},
         image::pin,
-        route, service, service_plan, unnamed_volumes,
+        leader, route, service, service_plan, unnamed_volumes,
     },
     error::{CliError, Result},
     stack_file::Deployment,
@@ -45,6 +45,7 @@ pub async fn deploy(
     unnamed_volumes::of_specs(client, &request.services, context).await?;
     notices::release(context)?;
     (request.plan, request.request_id) = (flags.plan, request_id());
+    leader::check_understands(client, what, "DeployStackRequest", &request).await?;
     request.schema_level = weft_proto::convert::level::LEVEL;
     request.refuse_if_stuck = !flags.wait.detach;
     let answer = retry!(client, stacks.deploy(request.clone()));

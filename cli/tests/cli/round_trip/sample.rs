@@ -126,8 +126,8 @@ services:
     x-weft-named-ports: {peer: '53/udp,all'}
     x-weft-prefer-near: node.labels.zone
     x-weft-routes:
-      - {name: a.example.com/api, port: 80, certificate: key}
-      - {name: b.example.com, port: 81, tls: false}
+      - {name: a.example.com/api, port: 80, certificate: key, allow: 192.0.2.0/24, basic-auth: key}
+      - {name: b.example.com, port: 81, tls: false, redirect: a.example.com}
     deploy:
       labels: [tier=front]
       replicas: 3
@@ -335,12 +335,18 @@ pub fn services() -> [v1::ServiceSpec; 2] {
                 port: 80,
                 certificate: "key".into(),
                 no_tls: false,
+                redirect: String::new(),
+                allow: list("192.0.2.0/24"),
+                basic_auth: "key".into(),
             },
             v1::RouteSpec {
                 name: "b.example.com".into(),
                 port: 81,
                 certificate: String::new(),
                 no_tls: true,
+                redirect: "a.example.com".into(),
+                allow: Vec::new(),
+                basic_auth: String::new(),
             },
         ],
         named_ports: vec![v1::NamedPort {

@@ -75,6 +75,7 @@ objects! {
         "KeyRotation" key_rotation: Option<u64> [omitempty unsupported],
         "WireguardPort" wireguard_port: Option<u32> [omitempty unsupported],
         "ACMEDirectory" acme_directory: String [omitempty unsupported],
+        "TrustedProxies" trusted_proxies: Vec<String> [omitempty unsupported],
         "AllowFaults" allow_faults: Option<bool> [omitempty unsupported],
     }
 
@@ -129,6 +130,7 @@ impl Swarm {
             swarm_tuning: _,
             daemon_grace_period: _,
             acme_directory,
+            trusted_proxies,
             acme_ca: _,
             allow_faults,
         } = spec.unwrap_or_default();
@@ -150,6 +152,7 @@ impl Swarm {
                     wireguard_port: Some(wireguard_port),
                     allow_faults: Some(allow_faults),
                     acme_directory,
+                    trusted_proxies,
                 },
                 dispatcher: Dispatcher::default(),
                 raft: Raft::default(),

@@ -28,6 +28,12 @@ pub(super) fn adapt(
             }
         }
         let Some(present) = present else { continue };
+        // The protection of a route is found by the name as it is stored.
+        for route in spec.routes.iter_mut().filter(|_| level < level::LEVEL) {
+            if let Ok((_, stored)) = state.route(&route.name) {
+                route.name = stored.to_string();
+            }
+        }
         let kept = level::keep_newer("ServiceSpec", spec, || service::spec(&present.spec), level);
         if !kept.is_empty() {
             let (name, kept) = (&spec.name, kept.join(", "));

@@ -17,7 +17,11 @@ use weft_model::{
 use super::{EDGES_WITHIN, Host};
 use crate::{
     clock::model_time,
-    https::{authority::Authority, pem::Leaf, visit::Visit},
+    https::{
+        authority::{Authority, Unavailable},
+        pem::Leaf,
+        visit::Visit,
+    },
 };
 
 const POLLS: RetryPolicy =
@@ -128,9 +132,35 @@ async fn account(host: &Host, authority: &Authority) -> Result<Account, Failure>
 
 async fn begin(host: &Host, account: &Account, doubted: bool) -> Result<Order, Failure> {
     host.note(OrderStep::Begin { directory: host.settings.directory.clone(), doubted }).await?;
-    let order = account.new_order(&NewOrder::new(&[Identifier::Dns(host.name.clone())])).await?;
+    let order = new_order(host, account).await.map_err(Failure::from);
+    if matches!(order, Err(Failure::Passing(_)))
+        && host.core.store.view().supports(OrderStep::UNOPENED_LEVEL)
+    {
+        host.note(OrderStep::Unopened).await?;
+    }
+    let order = order?;
     host.note(OrderStep::Opened { url: order.url().to_owned() }).await?;
     Ok(order)
+}
+
+/// Names the certificate that is renewed, which exempts the order from limits (RFC 9773).
+async fn new_order(host: &Host, account: &Account) -> Result<Order, Error> {
+    let names = [Identifier::Dns(host.name.clone())];
+    let issued = host.record().issued.clone().filter(|it| it.directory == host.settings.directory);
+    if let Some(leaf) = issued.and_then(|it| Leaf::of(&it.pem).ok())
+        && let Ok(id) = CertificateIdentifier::try_from(&leaf.der)
+    {
+        match account.new_order(&NewOrder::new(&names).replaces(id)).await {
+            Err(Error::Other(error)) if error.is::<Unavailable>() => {
+                return Err(Error::Other(error));
+            }
+            Err(Error::Api(problem)) if problem.status == Some(429) => return Err(problem.into()),
+            // The authority lacks the extension, or a failed order has replaced the certificate.
+            Err(_) => {}
+            order => return order,
+        }
+    }
+    account.new_order(&NewOrder::new(&names)).await
 }
 
 async fn complete(

@@ -114,7 +114,10 @@ impl Schedule {
             }
             Err(delayed) => {
                 self.report(delayed.problem).await;
-                self.attempts.next_delay().max(delayed.pause.min(24 * HOUR))
+                self.host
+                    .record()
+                    .within_deadline(now, self.attempts.next_delay())
+                    .max(delayed.pause.min(24 * HOUR))
             }
         }
     }

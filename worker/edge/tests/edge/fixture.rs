@@ -84,7 +84,7 @@ pub fn command(options: &Options) -> Command {
 }
 
 pub fn route(host: &str, path: &str, task: &Task) -> Route {
-    Route { host: host.into(), path: path.into(), tasks: vec![task.address], redirect: false }
+    Route { host: host.into(), path: path.into(), tasks: vec![task.address], ..Route::default() }
 }
 
 pub fn certificate(host: &str) -> Certificate {

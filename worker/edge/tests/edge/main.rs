@@ -5,5 +5,6 @@ mod changes;
 mod fixture;
 mod limits;
 mod protocols;
+mod public;
 mod requests;
 mod task;

@@ -92,6 +92,9 @@ fn cluster_lines(text: &mut Lines, info: &v1::InfoResponse) {
         text.line(1, "WireGuard Port", cluster.wireguard_port);
         text.line(1, "Key Rotation", rotation(cluster.key_rotation.as_ref()));
         text.line(1, "Autolock Managers", cluster.autolock);
+        if !cluster.trusted_proxies.is_empty() {
+            text.line(1, "Trusted Proxies", cluster.trusted_proxies.join(", "));
+        }
         if !cluster.acme_directory.is_empty() {
             text.line(1, "ACME Directory", &cluster.acme_directory);
         }
