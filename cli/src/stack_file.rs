@@ -130,7 +130,7 @@ impl<'a> Converter<'a> {
     /// Returns whether a definition only names an existing object, and ignores its settings if so.
     fn is_external(&mut self, node: &Node) -> bool {
         let external = node.flag("external");
-        let is_used = |key| ["external", "name", mounts::SCOPE].contains(&key);
+        let is_used = |key| ["external", "name", mounts::SCOPE, mounts::SHARED].contains(&key);
         let settings = node.entries().filter(|(key, _)| external && !is_used(key));
         settings.for_each(|(_, setting)| self.ignore(setting, "the object is external"));
         external

@@ -45,6 +45,7 @@ const SERVICE: Shape = Object(&[
     ("depends_on", Short(short::pairs, &Named(&DEPENDENCY))),
     ("deploy", DEPLOY),
     ("x-weft-drain-timeout", Text),
+    ("x-weft-max-error-ratio", Text),
     ("x-weft-max-concurrent", Integer),
     ("x-weft-schedule", Text),
     ("x-weft-time-zone", Text),
@@ -215,6 +216,7 @@ const VOLUME: Shape = Object(&[
     ("external", Boolean),
     ("driver_opts labels", PAIRS),
     ("x-weft-scope", Choice("cluster node")),
+    ("x-weft-shared", Boolean),
     ("x-cluster-spec", Refused("mount shared storage with `driver_opts`, such as type: nfs")),
 ]);
 

@@ -32,7 +32,7 @@ const SYSTEMD: &str = "/run/systemd/system";
 const END_WITHIN: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(20);
 /// Files of the daemon in directories that may contain other files.
-const IN_STATE_DIR: [&str; 24] = [
+const IN_STATE_DIR: [&str; 25] = [
     "assignments",
     "assignments.changes",
     "assignments.changes.new",
@@ -46,6 +46,7 @@ const IN_STATE_DIR: [&str; 24] = [
     "images",
     "local",
     "lock",
+    "logs",
     "member.copy",
     "member.copy.new",
     "member.left",

@@ -19,6 +19,7 @@ mod logs;
 mod moves;
 mod networks;
 mod nodes;
+mod one_off;
 mod pages;
 mod plan;
 mod policies;

@@ -10,6 +10,7 @@ mod heartbeat;
 mod keys;
 mod members;
 mod plugins;
+mod trials;
 
 use std::{sync::Arc, time::Duration};
 
@@ -63,6 +64,7 @@ async fn lead(core: &Arc<Core>, term: u64) {
     scope.spawn(heartbeat::run(Arc::clone(core)));
     scope.spawn(members::run(Arc::clone(core)));
     scope.spawn(plugins::run(Arc::clone(core)));
+    scope.spawn(trials::run(Arc::clone(core)));
     // No task ends by itself; if one panics, restart all of them.
     if let Some(Err(error)) = scope.join_next().await {
         warn!(%error, "a leader task panicked; restarting all leader tasks");

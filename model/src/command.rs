@@ -165,6 +165,8 @@ pub enum UpdateKind {
     Rollback,
     /// A change that leads to the same tasks, and continues a paused update.
     Resume,
+    /// An update of a spec that is still held back. The spec that serves stays the previous one.
+    Supersede,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -320,6 +322,22 @@ pub enum Command {
         #[serde(default)]
         expect: Option<u64>,
         status: UpdateStatus,
+    },
+    /// Lets the update in progress pause after this many slots.
+    PauseAfter {
+        id: ServiceId,
+        slots: u32,
+    },
+    /// Adds the present objects of a stack to its history.
+    RecordRelease {
+        stack: String,
+        /// Whether the release before has failed.
+        after_failure: bool,
+        /// See [`crate::object::StackRelease::restores`].
+        restores: Option<u64>,
+    },
+    ForgetReleases {
+        stack: String,
     },
     /// Begins a run of a job.
     RunJob {

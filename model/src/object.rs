@@ -11,6 +11,7 @@ mod node;
 mod plugin;
 mod runs;
 mod service;
+mod stack_release;
 mod volume;
 mod volume_move;
 
@@ -28,6 +29,7 @@ pub use node::{
 pub use plugin::{Allocation, DriverState, NodePlugin, PluginPool, PluginResource, Release};
 pub use runs::{JobResult, JobRun, JobRuns, SkipReason};
 pub use service::{Cause, Drain, Service, Slot, Task, TaskStatus, UpdateState, UpdateStatus};
+pub use stack_release::StackRelease;
 pub use volume::{CopyStatus, NodeVolumes, VolumeBinding, VolumeMark, VolumeStage};
 pub use volume_move::{MoveProgress, MoveSpec, MoveStage, VolumeMove, check_room};
 

@@ -14,6 +14,10 @@ use crate::{
 
 /// Maximum size of all secrets and configs of one container.
 pub const CONTAINER_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// Label of a config whose content is a tar archive in zstd. Tasks get its entry [`ARCHIVE_ROOT`], a file
+/// or a directory, of at most [`CONTAINER_BYTES_MAX`].
+pub const ARCHIVE_LABEL: &str = "weft.archive";
+pub const ARCHIVE_ROOT: &str = "content";
 /// Maximum length of a name, as in Docker.
 const NAME_MAX: usize = 64;
 

@@ -31,3 +31,8 @@ pub fn dependencies(labels: &BTreeMap<String, String>) -> impl Iterator<Item = (
         (name, _) => (name, Condition::Started),
     })
 }
+
+/// Returns the template that stands for a text, for the variables of a service.
+pub fn literal(text: &str) -> String {
+    text.replace("{{", r#"{{"{{"}}"#)
+}

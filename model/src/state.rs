@@ -33,6 +33,7 @@ mod route;
 mod runs;
 mod secret;
 mod service;
+mod stack_release;
 mod task;
 mod tunnel;
 mod volume;
@@ -56,7 +57,7 @@ use crate::{
     id::{AttachmentId, ContainerId, MoveId, NodeId, PointToPointId, RequestId, SecretId},
     object::{
         Attachment, ClientCertificate, Cluster, Container, ExternalAttachment, Network, Node,
-        Release, RemovedNode, Service, Task, VolumeBinding, VolumeMove,
+        Release, RemovedNode, Service, StackRelease, Task, VolumeBinding, VolumeMove,
     },
     point_to_point::PointToPointLink,
     rejected::Rejected,
@@ -116,6 +117,8 @@ pub struct State {
     faults: Map<FaultId, Fault>,
     #[serde(default, skip_serializing_if = "is_default")]
     last_fault: FaultId,
+    #[serde(default, skip_serializing_if = "is_default")]
+    stack_releases: Map<String, Vec<StackRelease>>,
     // Older snapshots lack these fields.
     #[serde(default, rename = "foreigners")]
     externals: Map<AttachmentId, ExternalAttachment>,
@@ -162,6 +165,9 @@ impl State {
         // The leader raises the level before it writes such a command.
         if proposal.commands.iter().any(|command| self.demotes_one_of_many_unreachable(command)) {
             next.level = next.level.max(level::DEMOTION_OF_UNREACHABLE);
+        }
+        if proposal.commands.iter().any(|command| self.moves_wireguard_port(command)) {
+            next.level = next.level.max(level::WIREGUARD_PORT_MOVES);
         }
         let applied = next.apply(self.revision + 1, proposal).into_result()?;
         Ok((next, applied))
@@ -226,6 +232,14 @@ impl State {
             Command::SetUpdateStatus { id, expect, status } => {
                 self.set_update_status(*id, *expect, status)
             }
+            Command::PauseAfter { id, slots } => self.edit_service(*id, |service| {
+                service.update.iter_mut().for_each(|update| update.pause_after = *slots);
+                Ok(())
+            }),
+            Command::RecordRelease { stack, after_failure, restores } => {
+                Ok(self.record_release(stack, *after_failure, *restores))
+            }
+            Command::ForgetReleases { stack } => Ok(self.forget_releases(stack)),
             Command::RunJob { id, due } => self.run_job(*id, *due),
             Command::SkipJob { id, due, reason } => self.skip_job(*id, *due, *reason),
             Command::EndJob { id, spec_version, result } => {

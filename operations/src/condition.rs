@@ -123,7 +123,11 @@ pub fn of(service: &v1::Service, tasks: &[&v1::Task], now: Timestamp) -> Option<
     let update = unfinished_update(service);
     let failure = failure(service, tasks, now);
     let look = failure.as_ref().map_or_else(|| ps.clone(), |it| it.look(&ps));
-    if let Some(status) = update.filter(|status| status.state.ends_with("paused")) {
+    // Its client has the result.
+    if spec.container.as_ref().is_some_and(|it| !it.one_off.is_empty()) {
+        return None;
+    }
+    if let Some(status) = update.filter(|it| it.state.ends_with("paused") && !is_canary(it)) {
         let or = if status.state == "paused" {
             format!(", or: weft service rollback {name}")
         } else {
@@ -136,6 +140,7 @@ pub fn of(service: &v1::Service, tasks: &[&v1::Task], now: Timestamp) -> Option<
         return found(Severity::Fault, update_text(status), hint);
     }
     let during = match update {
+        Some(status) if is_canary(status) => "update paused on request, ",
         Some(_) if service.rebalancing => "rebalance in progress, ",
         Some(status) if status.state == "updating" => "update in progress, ",
         Some(_) => "rollback in progress, ",
@@ -158,7 +163,10 @@ pub fn of(service: &v1::Service, tasks: &[&v1::Task], now: Timestamp) -> Option<
     let is_short = match is_job(spec) {
         true if is_between_runs(service) => false,
         true => service.running_tasks == 0 && service.completed_tasks < service.desired_tasks,
-        false => service.running_tasks < service.desired_tasks,
+        false => {
+            service.running_tasks as usize + finished(service, tasks)
+                < service.desired_tasks as usize
+        }
     };
     if is_short {
         let placed = tasks.iter().filter(|task| is_wanted(task) && !task.node_id.is_empty());
@@ -175,6 +183,13 @@ pub fn of(service: &v1::Service, tasks: &[&v1::Task], now: Timestamp) -> Option<
     if let Some(warning) = service.warnings.first() {
         return found(Severity::Fault, warning.clone(), "on that node: weft doctor".to_owned());
     }
+    if let Some(status) = update.filter(|status| !status.awaited_job.is_empty()) {
+        return found(
+            Severity::Note,
+            status.message.clone(),
+            format!("weft service logs {}", status.awaited_job),
+        );
+    }
     if update.is_some() {
         let why = stuck.map(|stuck| format!(": {}", stuck.reason)).unwrap_or_default();
         return found(Severity::Note, format!("{during}{}{why}", updated(service, tasks)), ps);
@@ -187,6 +202,25 @@ pub fn of(service: &v1::Service, tasks: &[&v1::Task], now: Timestamp) -> Option<
     let unused = || unused_log::of(spec).warnings().into_iter().next();
     let skipped = || Some(format!("skipped the run of {}", Runs::local(service)?.skipped_text()?));
     found(Severity::Note, rollback.map(update_text).or_else(skipped).or_else(unused)?, ps)
+}
+
+/// Returns whether an update has paused on request.
+pub fn is_canary(status: &v1::UpdateStatus) -> bool {
+    status.state == "paused" && status.pause_after > 0
+}
+
+/// Returns the number of slots whose task has exited with 0, and is not meant to be restarted.
+fn finished(service: &v1::Service, tasks: &[&v1::Task]) -> usize {
+    let policy = service.spec.as_ref().and_then(|spec| spec.restart).unwrap_or_default();
+    let may_end =
+        matches!(policy.condition(), v1::RestartCondition::None | v1::RestartCondition::OnFailure);
+    let done = tasks.iter().filter(|task| {
+        may_end
+            && task.spec_version == service.spec_version
+            && state_of(task) == TaskState::Complete
+            && task.desired_state() != DesiredState::Remove
+    });
+    BTreeSet::from_iter(done.map(|task| slot(task))).len()
 }
 
 /// The last failure in a slot that has not recovered.

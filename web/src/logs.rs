@@ -10,7 +10,13 @@ use weft_proto::v1;
 const TAIL: u64 = 100;
 
 pub(crate) fn follow(client: Client, target: String) -> impl Stream<Item = String> {
-    let request = v1::ServiceLogsRequest { target, follow: true, tail: Some(TAIL), since: None };
+    let request = v1::ServiceLogsRequest {
+        target,
+        follow: true,
+        tail: Some(TAIL),
+        since: None,
+        others: Vec::new(),
+    };
     let records = async move { client.services().logs(request).await.map(|it| it.into_inner()) };
     stream::once(records).try_flatten().map(|answer| {
         let object = match answer {

@@ -26,7 +26,7 @@ use crate::network::reconciler::ReconcileStatus;
 use crate::network::tunnel::Choice;
 use crate::{
     agent::{cache::Cache, report::ReportQueue, run_key::RunKey},
-    containers::{context::Context, health::HealthRegistry},
+    containers::{clients::Clients, context::Context, health::HealthRegistry},
     network::{
         desired::AssignmentIndex, drivers::NetworkDrivers, edge::SharedPort, faults::Faults,
         firewall::Firewalls, links::Links,
@@ -172,6 +172,10 @@ impl Worker {
 
     pub fn health(&self) -> Arc<HealthRegistry> {
         Arc::clone(&self.context.health)
+    }
+
+    pub(crate) fn clients(&self) -> Clients {
+        self.context.clients.clone()
     }
 
     pub fn wireguard(&self) -> Choice {

@@ -191,6 +191,9 @@ pub struct LogFlags {
     /// Show logs since timestamp (2026-01-02T15:04:05Z, UNIX seconds) or relative (10m for 10 minutes)
     #[arg(long, value_name = "TIME", value_parser = values::since)]
     pub since: Option<Since>,
+    /// Show logs before a timestamp or relative time, as for --since
+    #[arg(long, value_name = "TIME", value_parser = values::since)]
+    pub until: Option<Since>,
     /// Show timestamps
     #[arg(short, long)]
     pub timestamps: bool,
@@ -200,9 +203,6 @@ pub struct LogFlags {
 pub struct LogsArgs {
     #[command(flatten)]
     pub flags: LogFlags,
-    /// Show logs before a timestamp or relative time, as for --since
-    #[arg(long, value_name = "TIME", value_parser = values::since)]
-    pub until: Option<Since>,
     pub container: String,
 }
 

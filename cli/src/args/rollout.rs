@@ -38,6 +38,9 @@ pub struct RolloutFlags {
     /// Share of the tasks that may fail during the update, from 0 to 1
     #[arg(long, value_name = "RATIO", value_parser = ratio)]
     pub update_max_failure_ratio: Option<f64>,
+    /// Roll back an update that raises the share of answers with 5xx by more than this; 1 turns it off
+    #[arg(long, value_name = "RATIO", value_parser = ratio)]
+    pub max_error_ratio: Option<f64>,
     /// Maximum number of tasks rolled back simultaneously (0: all at once)
     #[arg(long, value_name = "N")]
     pub rollback_parallelism: Option<u32>,

@@ -34,7 +34,7 @@ pub enum ServiceCommand {
     Scale(ServiceScaleArgs),
     /// Revert changes to a service's configuration
     Rollback(ServiceRollbackArgs),
-    /// Run a job now
+    /// Run a job now, or a one-off command of a service
     Run(ServiceRunArgs),
     /// Move tasks until a service is spread evenly over the nodes
     Rebalance(ServiceRebalanceArgs),
@@ -250,6 +250,9 @@ pub struct ServiceCreateArgs {
 #[derive(Debug, Args)]
 #[command(allow_negative_numbers = true)]
 pub struct ServiceUpdateArgs {
+    /// Pause the update after this many tasks; an update without changes resumes it
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..), conflicts_with = "rollback")]
+    pub pause_after: Option<u32>,
     /// Roll back to the previous specification; cannot be combined with changes
     #[arg(long)]
     pub rollback: bool,
@@ -441,6 +444,33 @@ pub struct ServiceRunArgs {
     pub service: String,
     #[command(flatten)]
     pub wait: WaitArgs,
+    /// Keep standard input of the command open
+    #[arg(short, long, requires = "command")]
+    pub interactive: bool,
+    /// Allocate a terminal for the command
+    #[arg(short, long, requires = "command")]
+    pub tty: bool,
+    #[command(flatten)]
+    pub one_off: OneOffFlags,
+    /// Command to run once in a new task, with the image, variables, networks and mounts of the service
+    #[arg(last = true, conflicts_with = "detach")]
+    pub command: Vec<String>,
+}
+
+#[derive(Debug, Default, PartialEq, Args)]
+pub struct OneOffFlags {
+    /// Set environment variables
+    #[arg(short, long, value_name = "K[=V]", value_parser = values::env)]
+    pub env: Vec<String>,
+    /// User of the command
+    #[arg(short, long)]
+    pub user: Option<String>,
+    /// Working directory of the command
+    #[arg(short, long, value_name = "DIR")]
+    pub workdir: Option<String>,
+    /// Replace the entrypoint
+    #[arg(long, value_name = "COMMAND")]
+    pub entrypoint: Option<String>,
 }
 
 #[derive(Debug, Args)]
@@ -454,7 +484,7 @@ pub struct ServiceRebalanceArgs {
 }
 
 #[derive(Debug, Args)]
-pub struct ServiceLogsArgs {
+pub struct TaskLogFlags {
     #[command(flatten)]
     pub flags: LogFlags,
     /// Print log lines as written, without the task name
@@ -469,6 +499,12 @@ pub struct ServiceLogsArgs {
     /// Do not map IDs to names
     #[arg(long)]
     pub no_resolve: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct ServiceLogsArgs {
+    #[command(flatten)]
+    pub flags: TaskLogFlags,
     /// Service or task
     #[arg(value_name = "SERVICE|TASK")]
     pub target: String,

@@ -20,6 +20,16 @@ pub enum StackCommand {
     Ps(StackPsArgs),
     /// List the services of a stack
     Services(StackListArgs),
+    /// Show the logs of all services of a stack
+    Logs {
+        stack: String,
+        #[command(flatten)]
+        flags: super::service::TaskLogFlags,
+    },
+    /// List the last ten releases of a stack
+    History(StackListArgs),
+    /// Return a stack to an earlier release
+    Rollback(StackRollbackArgs),
     /// Remove one or more stacks, except for their volumes
     #[command(visible_aliases = ["remove", "down"])]
     Rm(StackRmArgs),
@@ -57,6 +67,9 @@ pub struct DeployFlags {
     /// When to look up the digest of an image
     #[arg(long, value_enum, value_name = "WHEN", default_value = "always")]
     pub resolve_image: ResolveImage,
+    /// Pause the update after this many tasks of each service
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    pub pause_after: Option<u32>,
     #[command(flatten)]
     pub wait: WaitArgs,
 }
@@ -104,6 +117,19 @@ pub struct StackPsArgs {
     /// Do not map IDs to names
     #[arg(long)]
     pub no_resolve: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct StackRollbackArgs {
+    pub stack: String,
+    /// Number of the release [default: the last earlier one that has not failed]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..))]
+    pub release: Option<u64>,
+    /// Show what would change, and change nothing
+    #[arg(long, visible_alias = "dry-run")]
+    pub plan: bool,
+    #[command(flatten)]
+    pub wait: WaitArgs,
 }
 
 #[derive(Debug, Args)]

@@ -4,6 +4,7 @@
 mod draw;
 mod ends;
 mod left_out;
+mod release;
 mod summary;
 mod time_limit;
 mod track;
@@ -87,7 +88,7 @@ pub async fn wait(
     });
     let unpinned = unpinned.map(|service| service.id.clone()).collect();
     unnamed_volumes::of_services(client, unpinned, context).await?;
-    waiter.report(context).await
+    Box::pin(waiter.report(context)).await
 }
 
 #[derive(PartialEq, Eq)]
@@ -183,7 +184,12 @@ impl Waiter<'_> {
             .flat_map(|spec| stack::dependencies(&spec.labels))
             .filter_map(|(name, _)| self.by_name.get(name));
         others.any(|at| self.services[*at].view.verdict != Verdict::Converged)
-            && tracker.is_unplaced()
+            && (tracker.is_unplaced()
+                || tracker
+                    .service()
+                    .update_status
+                    .as_ref()
+                    .is_some_and(|it| !it.awaited_job.is_empty()))
     }
 
     /// Follows the stream, and reopens it when it breaks.
@@ -325,7 +331,8 @@ impl Waiter<'_> {
     async fn report(&mut self, context: &mut Context<'_>) -> Result {
         let (failed, converged): (Vec<_>, Vec<_>) =
             self.services.iter().partition(|it| it.has_failed());
-        if failed.is_empty() {
+        let is_paused = |it: &&Followed| it.tracker.has_ended_in(v1::UpdateState::Paused);
+        if failed.is_empty() && !converged.iter().any(is_paused) {
             let text = match &converged[..] {
                 [only] if only.tracker.is_job() => "job complete".to_owned(),
                 [_] => "verify: Service converged".to_owned(),
@@ -344,6 +351,14 @@ impl Waiter<'_> {
                 writeln!(context.err, "warning: {}", one_line(&format!("{about}{warning}")))?;
             }
         }
+        release::warn_of_errors(self.client, converged.iter().map(|it| &it.tracker), context)
+            .await?;
+        release::explain_failure(
+            self.client,
+            &Vec::from_iter(self.services.iter().map(|it| (&it.tracker, it.has_failed()))),
+            context,
+        )
+        .await?;
         let mut last = None;
         for followed in failed {
             let Verdict::Failed { why, hint } = followed.view.verdict.clone() else { continue };

@@ -27,7 +27,11 @@ const QUEUE: usize = 16;
 
 /// Runs the command and returns its exit code. All failures of Weft itself use exit code 125.
 pub async fn exec(client: &Client, args: ExecArgs, context: &mut Context<'_>) -> Result {
-    let result = run(client, &args, context).await;
+    exit_with(run(client, &args, context).await, context)
+}
+
+/// Passes on the exit code of a command in a container.
+pub(super) fn exit_with(result: Result<u8>, context: &mut Context<'_>) -> Result {
     match result {
         Ok(0) => Ok(()),
         Ok(code) => Err(CliError::Exit(code)),

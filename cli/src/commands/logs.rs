@@ -24,7 +24,7 @@ use super::{
 use crate::{
     args::{
         container::{LogFlags, LogsArgs},
-        service::ServiceLogsArgs,
+        service::TaskLogFlags,
     },
     error::Result,
     output::lines::Lines,
@@ -48,7 +48,7 @@ fn tail(flags: &LogFlags) -> Option<u64> {
 pub async fn container(client: &Client, args: &LogsArgs, context: &mut Context<'_>) -> Result {
     let refused = |status: tonic::Status| client.refused(&what("logs", &args.container), &status);
     let now = (context.now)();
-    let until = args.until.map(|until| until.at(now));
+    let until = args.flags.until.map(|until| until.at(now));
     let follow = args.flags.follow && until.is_none_or(|until| until > now);
     let request = v1::ContainerLogsRequest {
         container: args.container.clone(),
@@ -63,13 +63,8 @@ pub async fn container(client: &Client, args: &LogsArgs, context: &mut Context<'
     let answer = reach(client, &args.container, open).await;
     let mut stream = answer.map_err(refused)?.into_inner();
     let mut outputs = Outputs::default();
-    let left = |now: Timestamp| match until {
-        Some(until) if follow => {
-            Duration::try_from(until.duration_since(now)).unwrap_or_default() + IN_TRANSIT
-        }
-        _ => Duration::MAX,
-    };
-    while let Ok(message) = tokio::time::timeout(left((context.now)()), stream.message()).await
+    while let Ok(message) =
+        tokio::time::timeout(left(until.filter(|_| follow), context), stream.message()).await
         && let Some(record) = message.map_err(refused)?
     {
         if until.is_some() && record.time.as_ref().and_then(time::timestamp) > until {
@@ -80,21 +75,50 @@ pub async fn container(client: &Client, args: &LogsArgs, context: &mut Context<'
     Ok(())
 }
 
-/// `weft service logs`
-pub async fn service(client: &Client, args: &ServiceLogsArgs, context: &mut Context<'_>) -> Result {
-    let refused =
-        |status: tonic::Status| client.refused(&what("service logs", &args.target), &status);
+/// Returns how long a follower waits for the next line.
+fn left(until: Option<Timestamp>, context: &Context<'_>) -> Duration {
+    until.map_or(Duration::MAX, |until| {
+        Duration::try_from(until.duration_since((context.now)())).unwrap_or_default() + IN_TRANSIT
+    })
+}
+
+/// Prints the logs of services, or of one task.
+pub async fn services(
+    client: &Client,
+    what: &str,
+    mut others: Vec<String>,
+    args: &TaskLogFlags,
+    context: &mut Context<'_>,
+) -> Result {
+    let (refused, now) = (|status: tonic::Status| client.refused(what, &status), (context.now)());
+    let until = args.flags.until.map(|until| until.at(now));
+    let follow = args.flags.follow && until.is_none_or(|until| until > now);
+    let target = others.pop().unwrap_or_default();
     let request = v1::ServiceLogsRequest {
-        target: args.target.clone(),
-        follow: args.flags.follow,
+        target,
+        others,
+        follow,
         tail: tail(&args.flags),
-        since: since(&args.flags, (context.now)()),
+        since: since(&args.flags, now),
     };
+    if !request.others.is_empty() {
+        super::leader::check_current(client, what).await?;
+    }
     let mut stream = client.services().logs(request).await.map_err(refused)?.into_inner();
     let (mut prefixes, mut outputs) = (Prefixes::default(), Outputs::default());
-    while let Some(message) = stream.message().await.map_err(refused)? {
+    while let Ok(message) =
+        tokio::time::timeout(left(until.filter(|_| follow), context), stream.message()).await
+        && let Some(message) = message.map_err(refused)?
+    {
         let prefix = if args.raw { String::new() } else { prefixes.of(&message, args) };
         let Some(record) = &message.record else { continue };
+        // The lines of other tasks may still be earlier.
+        if until.is_some() && record.time.as_ref().and_then(time::timestamp) > until {
+            if follow && Some((context.now)() - IN_TRANSIT) > until {
+                break;
+            }
+            continue;
+        }
         outputs.write(record, &message.task_id, &prefix, &args.flags, context)?;
     }
     Ok(())
@@ -109,7 +133,7 @@ struct Prefixes {
 
 impl Prefixes {
     /// `web.1.0123456789ab@node1    | `
-    fn of(&mut self, message: &v1::ServiceLogsResponse, args: &ServiceLogsArgs) -> String {
+    fn of(&mut self, message: &v1::ServiceLogsResponse, args: &TaskLogFlags) -> String {
         let name = self.known.entry(message.task_id.clone()).or_insert_with(|| {
             let trunc = if args.no_trunc { Trunc::No } else { Trunc::Yes };
             let node = match (args.no_resolve, message.node_hostname.as_str()) {

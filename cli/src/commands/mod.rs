@@ -33,6 +33,7 @@ pub mod logs;
 pub mod network;
 pub mod node;
 pub mod notices;
+mod one_off;
 pub mod overview;
 pub mod plugin;
 pub mod policy;

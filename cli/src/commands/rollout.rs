@@ -32,6 +32,7 @@ pub(super) fn apply(spec: &mut v1::ServiceSpec, flags: &RolloutFlags) -> Result 
         monitor: flags.rollback_monitor,
         max_failure_ratio: flags.rollback_max_failure_ratio,
     };
+    spec.max_error_ratio = flags.max_error_ratio.or(spec.max_error_ratio).filter(|it| *it < 1.0);
     update.apply(&mut spec.update);
     rollback.apply(&mut spec.rollback);
     Ok(())

@@ -109,6 +109,9 @@ fn container(args: &SpecArgs) -> Result<v1::ContainerSpec> {
         apparmor_profile: String::new(),
         // No flag sets these.
         init_declined: false,
+        addresses: Vec::new(),
+        network_of: String::new(),
+        one_off: String::new(),
         image_pin: None,
         image_id: String::new(),
     };

@@ -17,7 +17,7 @@ use super::{
     converge::{self, Goal, Target},
     details,
     image::{credentials, pin},
-    logs, network,
+    leader, logs, network,
     notices::{self, each_with_notices, print_notices, warn},
     service_actions, service_plan, service_spec, service_stats, style, unnamed_volumes,
 };
@@ -49,7 +49,16 @@ pub async fn run(client: &Client, command: ServiceCommand, context: &mut Context
         ServiceCommand::Rebalance(args) => {
             Box::pin(service_actions::rebalance(client, &args, context)).await
         }
-        ServiceCommand::Logs(args) => logs::service(client, &args, context).await,
+        ServiceCommand::Logs(args) => {
+            logs::services(
+                client,
+                &what("service logs", &args.target),
+                vec![args.target.clone()],
+                &args.flags,
+                context,
+            )
+            .await
+        }
         ServiceCommand::Stats(args) => service_stats::run(client, &args, context).await,
         ServiceCommand::Rm(args) => {
             unnamed_volumes::of_services(client, args.services.clone(), context).await?;
@@ -84,6 +93,9 @@ async fn create(client: &Client, args: &ServiceCreateArgs, context: &mut Context
     pin::resolve(client, &what, image, args.settings.pin, missing, context).await?.apply(&mut spec);
     unnamed_volumes::of_specs(client, std::slice::from_ref(&spec), context).await?;
     notices::release(context)?;
+    if spec.max_error_ratio.is_some() {
+        leader::check_current(client, &what).await?;
+    }
     let is_scheduled = spec.schedule.is_some();
     let request = v1::CreateServiceRequest { spec: Some(spec), request_id: request_id() };
     let answer = call!(client, &what, services.create(request))?;
@@ -305,10 +317,19 @@ fn update_request(
         spec: Some(spec),
         force,
         refuse_if_stuck: false,
+        pause_after: 0,
         schema_level: weft_proto::convert::level::LEVEL,
         update_mask: Some(FieldMask { paths: paths.collect() }),
         request_id: request_id(),
     }
+}
+
+/// See [`v1::UpdateServiceRequest`].
+#[derive(Default)]
+struct Options {
+    force: bool,
+    refuse_if_stuck: bool,
+    pause_after: u32,
 }
 
 /// Reads a service, changes its spec and writes it back, retrying if it was changed concurrently.
@@ -317,7 +338,7 @@ async fn change(
     client: &Client,
     command: &str,
     name: &str,
-    (force, refuse_if_stuck): (bool, bool),
+    Options { force, refuse_if_stuck, pause_after }: Options,
     change: impl Fn(&mut v1::ServiceSpec) -> Result,
     context: &mut Context<'_>,
 ) -> Result<(v1::Service, v1::Service)> {
@@ -329,8 +350,14 @@ async fn change(
         if conflicts == 0 {
             warn_of_unnamed(client, &before, &spec, context).await?;
         }
-        let request =
-            v1::UpdateServiceRequest { refuse_if_stuck, ..update_request(&before, spec, force) };
+        let request = v1::UpdateServiceRequest {
+            refuse_if_stuck,
+            pause_after,
+            ..update_request(&before, spec, force)
+        };
+        if pause_after > 0 || request.spec.iter().any(|it| it.max_error_ratio.is_some()) {
+            leader::check_current(client, command).await?;
+        }
         let result = retry!(client, services.update(request)).await;
         match result {
             Ok(answer) => return Ok((before, answer.service.unwrap_or_default())),
@@ -376,7 +403,11 @@ async fn update(client: &Client, args: &ServiceUpdateArgs, context: &mut Context
         return service_plan::print(client, &args.service, request, context).await;
     }
     // A command that waits would only fail later, and leave the update begun.
-    let options = (changes.force, !args.wait.detach);
+    let options = Options {
+        force: changes.force,
+        refuse_if_stuck: !args.wait.detach,
+        pause_after: args.pause_after.unwrap_or(0),
+    };
     let edit = |spec: &mut _| {
         pinned.apply(spec);
         service_spec::update(spec, changes, id_of)
@@ -414,7 +445,7 @@ async fn scale(client: &Client, args: &ServiceScaleArgs, context: &mut Context<'
     let mut failed = None;
     for (name, replicas) in &args.scales {
         let edit = |spec: &mut _| service_spec::scale(spec, *replicas);
-        match change(client, "service scale", name, (false, false), edit, context).await {
+        match change(client, "service scale", name, Options::default(), edit, context).await {
             Ok((before, after)) => {
                 context.line(&format!("{name} scaled to {replicas}"))?;
                 print_notices(&after.notices, context)?;

@@ -18,6 +18,17 @@ pub(super) async fn run(
     args: &ServiceRunArgs,
     context: &mut Context<'_>,
 ) -> Result {
+    if !args.command.is_empty() || args.one_off != Default::default() {
+        let (service, stdin) = (args.service.clone(), args.interactive);
+        let request = v1::RunCommandRequest {
+            service,
+            args: args.command.clone(),
+            tty: args.tty,
+            stdin,
+            ..Default::default()
+        };
+        return super::one_off::run(client, request, &args.one_off, context).await;
+    }
     let request = v1::RunServiceRequest { service: args.service.clone(), request_id: request_id() };
     let answer = call!(client, &what("service run", &args.service), services.run(request))?;
     context.line(&args.service)?;

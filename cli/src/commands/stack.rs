@@ -3,6 +3,7 @@
 mod build;
 pub mod deploy;
 pub mod files;
+mod history;
 mod remove;
 
 use std::collections::BTreeMap;
@@ -43,6 +44,13 @@ pub async fn run(client: &Client, command: StackCommand, context: &mut Context<'
         StackCommand::Ls(args) => ls(client, &args, context).await,
         StackCommand::Ps(args) => ps(client, &args, context).await,
         StackCommand::Services(args) => services(client, &args, context).await,
+        StackCommand::Logs { stack, flags } => {
+            let what = what("stack logs", &stack);
+            let ids = existing(client, &what, &stack).await?.into_iter().map(|it| it.id).collect();
+            super::logs::services(client, &what, ids, &flags, context).await
+        }
+        StackCommand::History(args) => history::list(client, &args, context).await,
+        StackCommand::Rollback(args) => history::rollback(client, &args, context).await,
         StackCommand::Rm(args) => remove::stacks(client, &args, context).await,
     }
 }
@@ -55,6 +63,14 @@ async fn services_of(client: &Client, what: &str, stack: &str) -> Result<Vec<v1:
     let mut services = service::all(client, what).await?;
     services.retain(|service| stack_of(service) == Some(stack));
     Ok(services)
+}
+
+/// Like [`services_of`], and fails if there are none.
+async fn existing(client: &Client, what: &str, stack: &str) -> Result<Vec<v1::Service>> {
+    Some(services_of(client, what, stack).await?).filter(|all| !all.is_empty()).ok_or_else(|| {
+        CliError::refused(what, format!("nothing found in stack: {}", shown(stack)))
+            .or_hint("weft stack ls")
+    })
 }
 
 async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Result {

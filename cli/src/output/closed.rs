@@ -16,6 +16,7 @@ use crate::{
         route::RouteCommand,
         runtime::RuntimeVerb,
         service::ServiceCommand,
+        stack::StackCommand,
         system::SystemCommand,
         volume::VolumeCommand,
     },
@@ -52,10 +53,12 @@ impl IfClosed {
                 Verb::Runtime(RuntimeVerb::Cp(args)) if args.destination == "-" => Self::Stop,
                 _ => Self::Finish,
             },
+            Command::Service(ServiceCommand::Run(args)) if !args.command.is_empty() => Self::Linger,
             Command::Attach(args) if args.container.is_some() => Self::Linger,
             Command::Container(ContainerCommand::Attach(_)) => Self::Linger,
             Command::Top(_)
             | Command::Events(_)
+            | Command::Stack(StackCommand::Logs { .. })
             | Command::Route(RouteCommand::Logs(_))
             | Command::System(SystemCommand::Events(_))
             | Command::Service(ServiceCommand::Logs(_) | ServiceCommand::Stats(_))

@@ -2,12 +2,14 @@
 
 use weft_compose::{Node, Result};
 use weft_docker_types::values;
+use weft_model::spec::SHARED_LABEL;
 use weft_proto::v1;
 
 use super::{Converter, pairs};
 
 /// Key for the scope, in the definition of a volume or in one of its mounts.
 pub(super) const SCOPE: &str = "x-weft-scope";
+pub(super) const SHARED: &str = "x-weft-shared";
 
 impl Converter<'_> {
     pub(super) fn mount(&mut self, node: &Node) -> Result<v1::Mount> {
@@ -43,6 +45,9 @@ impl Converter<'_> {
                 let scope = volume.parse_key(SCOPE, values::mount::scope)?;
                 mount.volume_scope = scope.unwrap_or_default();
             }
+            mount
+                .volume_labels
+                .extend(volume.flag(SHARED).then(|| (SHARED_LABEL.to_owned(), true.to_string())));
             if !self.is_external(volume) {
                 self.define_volume(&mut mount, volume)?;
             }

@@ -67,6 +67,7 @@ impl Converter<'_> {
             "image" | "build" | "labels" | "networks" | "network_mode" | "deploy" | "scale" => {}
             "restart" => spec.restart = Some(deploy::restart(node)?),
             "x-weft-drain-timeout" => spec.drain_timeout = Some(node.parse(duration)?),
+            "x-weft-max-error-ratio" => spec.max_error_ratio = Some(node.parse(super::number)?),
             "x-weft-max-concurrent" => deploy::max_concurrent(spec, node)?,
             "x-weft-schedule" => spec.schedule.get_or_insert_default().cron = node.text().into(),
             // It may come before the schedule.

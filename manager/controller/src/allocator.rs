@@ -48,7 +48,16 @@ fn choose(
     task.networks
         .iter()
         .map(|usage| {
-            let addresses = draft.state().choose_addresses(usage.network)?;
+            let (state, mut fixed) = (draft.state(), task.container.addresses.clone());
+            if let Some(network) = state.network(usage.network) {
+                fixed.retain(|address| network.subnets.iter().any(|it| it.cidr.contains(address)));
+                if let Some(&address) = fixed.iter().find(|it| state.is_taken(network.id, it)) {
+                    let (network, reason) =
+                        (network.spec.name.clone(), "is still in use".to_owned());
+                    return Err(Rejected::Address { address, network, reason });
+                }
+            }
+            let addresses = state.choose_addresses_beside(usage.network, &fixed)?;
             let id = AttachmentId::from_bytes(ids.bytes());
             Ok(NewAttachment { id, network: usage.network, addresses })
         })

@@ -7,6 +7,7 @@ use weft_model::{Command, Desired, Service, State, Task, TaskId, object::Slot};
 use crate::ids::IdSource;
 use crate::{
     draft::Draft,
+    hold,
     restart::{self, Start},
     slots::{
         self, best, fills, has_started, is_current, is_ending, is_in_touch, may_stay, node_of,
@@ -32,7 +33,19 @@ pub(crate) fn create(
     ids: &mut dyn IdSource,
 ) {
     let NewTask { slot, start, takes_over, held, predecessor } = new;
-    let like = predecessor.filter(|task| keeps_spec(draft.state(), service, task));
+    let state = draft.state();
+    let is_model = |task: &&Task| keeps_spec(state, service, slot, task);
+    let like = match predecessor {
+        // A new slot gets the spec that the others serve.
+        None if hold::holds(state, service, slot) => state
+            .tasks_of(service.id)
+            .map(|task| &**task)
+            .filter(|task| task.is_live())
+            .filter(is_model)
+            .min_by_key(|task| (!task.is_ready(), task.spec_version)),
+        _ => predecessor.filter(is_model),
+    };
+    let like = like.map(|task| task.id);
     draft.decide(Command::CreateTask {
         id: TaskId::from_bytes(ids.bytes()),
         service: service.id,
@@ -41,20 +54,19 @@ pub(crate) fn create(
         start_at: start.at,
         takes_over,
         held,
-        like: like.map(|task| task.id),
+        like,
     });
 }
 
 /// Returns whether the successor of a task gets that task's spec: a release that has failed must
 /// not spread by crashes, reboots and drains.
-fn keeps_spec(state: &State, service: &Service, task: &Task) -> bool {
+fn keeps_spec(state: &State, service: &Service, slot: Slot, task: &Task) -> bool {
     let has_secrets = task.container.secret_versions().all(|version| {
         state.secret(version.id).is_some_and(|secret| secret.content(version.number).is_some())
     });
-    service.is_paused()
-        && !is_current(service, task)
+    !is_current(service, task) && hold::holds(state, service, slot)
         // The nodes of volumes are looked up by the service's spec.
-        && task.container.mounts == service.spec.container.mounts
+&& volumes::includes(&service.spec.container, &task.container)
         && task.networks.iter().all(|usage| state.network(usage.network).is_some())
         && has_secrets
         && state.supports(Task::HANDOVER_LEVEL)
@@ -81,7 +93,7 @@ pub(crate) fn fill(
     }
     let predecessor = last(state, tasks);
     let start = match predecessor {
-        Some(last) if is_current(service, last) || keeps_spec(state, service, last) => {
+        Some(last) if is_current(service, last) || keeps_spec(state, service, slot, last) => {
             restart::after(service, last, tasks, draft.now())
         }
         Some(_) | None => Some(Start::first(draft.now())),

@@ -5,8 +5,10 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use weft_model::{
     Command, Desired, Node, Service, State, Task, TaskState,
     command::TaskReport,
+    command::UpdateKind,
     object::{PendingReason, Slot},
     spec::UpdateOrder,
+    stack,
 };
 
 use crate::ids::IdSource;
@@ -35,6 +37,7 @@ pub struct Forecast {
 
 /// Returns the cost for a state in which the service already has its new spec.
 pub fn of(state: &State, service: &Service, ids: &mut dyn IdSource) -> Forecast {
+    let (state, service) = &after_its_jobs(state, service);
     let config = service.update_config();
     let mut draft = draft_of(state, service);
     orchestrator::run(&mut draft, ids);
@@ -95,6 +98,7 @@ pub fn of(state: &State, service: &Service, ids: &mut dyn IdSource) -> Forecast 
 /// Returns why the update of a replicated service cannot replace even one of its serving tasks.
 pub fn obstacle(state: &State, service: &Service, ids: &mut dyn IdSource) -> Option<PendingReason> {
     service.update_in_progress().and(service.spec.mode.replicas())?;
+    let (state, service) = &after_its_jobs(state, service);
     let mut draft = draft_of(state, service);
     run_rounds(&mut draft, ids);
     let next = draft.state();
@@ -136,6 +140,23 @@ pub fn evictions(state: &State, node: &Node) -> Vec<String> {
     };
     let running = state.tasks_on(node.id).filter(|task| task.is_ready());
     running.filter_map(|task| warning(task)).collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+/// Returns the state and the service as if the update had no job to wait for.
+fn after_its_jobs(state: &State, service: &Service) -> (State, Service) {
+    let (mut draft, id) = (draft_of(state, service), service.id);
+    if crate::hold::awaited(state, service).is_some() {
+        let (mut spec, vips) = (Arc::clone(&service.spec), service.vips.clone());
+        Arc::make_mut(&mut spec).labels.remove(stack::DEPENDS_ON);
+        draft.decide(Command::UpdateService {
+            id,
+            expect: None,
+            spec,
+            vips,
+            kind: UpdateKind::Supersede,
+        });
+    }
+    (draft.state().clone(), draft.state().service(id).map_or(service, |it| it).clone())
 }
 
 fn draft_of(state: &State, service: &Service) -> Draft {

@@ -1,15 +1,19 @@
 //! Runs each slot of a job until a task of the current spec has succeeded.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
-use weft_model::{Desired, Service, Task, object::Slot, spec::Mode};
+use weft_model::{Command, Desired, Service, Task, object::Slot, spec::Mode};
 
 use crate::ids::IdSource;
 use crate::{
     draft::Draft,
     fill::fill,
-    slots::{self, fills, is_ending},
+    hold,
+    slots::{self, fills, has_started, is_ending},
 };
+
+/// Time that the client of a one-off command has to learn why it does not run.
+const ABANDONED: Duration = Duration::from_secs(30);
 
 /// Starts tasks in the unfinished slots, as many at once as the job allows.
 pub(crate) fn run(
@@ -47,9 +51,27 @@ fn stop_superseded(draft: &mut Draft, service: &Service) {
     for tasks in slots::of(draft.state(), service).into_values() {
         let is_done = tasks.iter().any(|task| service.is_completed_by(task));
         for task in tasks.iter().filter(|task| task.desired == Desired::Running) {
-            if is_done || task.spec_version != service.spec_version {
+            // A migration must not be cut short by the next deployment, unless that is forced.
+            let may_finish = || {
+                has_started(task)
+                    && task.force_update == service.spec.force_update
+                    && hold::is_awaited(draft.state(), service)
+            };
+            if is_done || (task.spec_version != service.spec_version && !may_finish()) {
                 slots::stop(draft, task);
             }
         }
+    }
+}
+
+/// Removes the job of a one-off command whose client has not done so.
+pub(crate) fn remove_abandoned(draft: &mut Draft, job: &Service) {
+    let tasks = || draft.state().tasks_of(job.id);
+    if job.spec.container.one_off.is_none() || tasks().any(|it| it.node.is_some() && it.is_live()) {
+        return;
+    }
+    match tasks().map(|task| task.status.since).max().unwrap_or(job.meta.updated) + ABANDONED {
+        at if at > draft.now() => draft.wake(at),
+        _ => draft.decide(Command::RemoveService { id: job.id }),
     }
 }

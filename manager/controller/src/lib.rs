@@ -22,6 +22,7 @@ mod filter;
 #[doc(hidden)]
 pub mod fixtures;
 pub mod forecast;
+pub mod hold;
 pub mod ids;
 pub mod ingress;
 mod jobs;
@@ -40,13 +41,14 @@ pub mod runs;
 mod scale;
 mod scheduler;
 pub mod secrets;
+mod sidecar;
 mod slots;
 mod spread;
 mod start_order;
 pub mod templates;
 #[cfg(test)]
 mod tests;
-mod update;
+pub mod update;
 pub mod volumes;
 
 use std::collections::BTreeSet;
@@ -90,6 +92,12 @@ impl Incremental {
         draft.scope = self.checked.as_ref().and_then(|(checked, unsettled)| {
             let mut scope = &changed_services(checked, state)? | unsettled;
             scope.extend([checked, state].into_iter().flat_map(affinity::involved));
+            let changed = scope.iter().flat_map(|id| [checked, state].map(|it| it.service(*id)));
+            if changed.flatten().any(|it| hold::is_step(it)) {
+                scope.extend(
+                    state.services().filter(|it| it.update_in_progress().is_some()).map(|it| it.id),
+                );
+            }
             Some(scope)
         });
         run_rounds(&mut draft, ids);

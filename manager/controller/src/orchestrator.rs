@@ -10,7 +10,7 @@ use crate::{
     affinity,
     draft::Draft,
     fill::{fill, settle},
-    jobs, runs, scale,
+    jobs, runs, scale, sidecar,
     slots::{self, has_started, is_away, is_current, matches_spec, may_stay, must_move, node_of},
     volumes::{self, Home},
 };
@@ -27,6 +27,7 @@ pub(crate) fn run(draft: &mut Draft, ids: &mut dyn IdSource) {
         if service.spec.mode.is_job() {
             jobs::run(draft, &service, &wanted, ids);
             runs::advance(draft, &service, &wanted);
+            jobs::remove_abandoned(draft, &service);
             continue;
         }
         let has_served = slots.values().flatten().any(|task| task.ran_since.is_some());
@@ -71,7 +72,10 @@ fn retain(draft: &mut Draft, service: &Service) {
 fn review(draft: &mut Draft, service: &Service) {
     let state = draft.state().clone();
     for task in state.tasks_of(service.id).filter(|task| task.desired == Desired::Running) {
-        if task.status.state.is_final() || is_useless(&state, service, task) {
+        if task.status.state.is_final()
+            || is_useless(&state, service, task)
+            || sidecar::is_stranded(&state, task)
+        {
             slots::stop(draft, task);
         } else if is_away(&state, task)
             && task.status.state == TaskState::Running

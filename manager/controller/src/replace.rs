@@ -11,6 +11,7 @@ use crate::ids::IdSource;
 use crate::{
     draft::Draft,
     fill::{self, NewTask},
+    hold,
     restart::Start,
     rollout::{self, Phase, Rollout},
     slots::{self, must_move, serves},
@@ -23,7 +24,7 @@ type Phases<'a> = [(Slot, Phase<'a>)];
 /// Advances the rollout of every service that has one.
 pub(crate) fn run(draft: &mut Draft, ids: &mut dyn IdSource) {
     for service in draft.services() {
-        let update = service.update_in_progress();
+        let update = hold::open_update(draft.state(), &service);
         let is_idle =
             update.is_none() && rollout::leaving(draft.state(), &service).next().is_none();
         if is_idle || service.spec.mode.is_job() {
@@ -87,6 +88,8 @@ fn begin(
     for (_, old, start) in due.into_iter().take(room) {
         match next_batch.map_or(start.at, |at| at.max(start.at)) {
             at if at > draft.now() => draft.wake(at),
+            // The slots before it may have used up the canaries.
+            _ if slots::may_stay(draft.state(), service, old) => {}
             _ => succeed(draft, service, old, rollout.order(old.slot), start, ids),
         }
     }

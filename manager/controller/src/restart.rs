@@ -4,8 +4,6 @@ use std::{sync::Arc, time::Duration};
 
 use weft_model::{Service, Task, Time, object::Cause, spec::RestartCondition};
 
-use crate::slots::run_time;
-
 /// Maximum back-off, as a multiple of the policy's delay. It doubles with each consecutive failure.
 const BACK_OFF_MAX: u32 = 32;
 /// A task that ran this long was healthy: its failure resets the back-off.
@@ -64,4 +62,10 @@ fn retry(service: &Service, ended: &Task, slot: &[Arc<Task>], now: Time) -> Opti
     let exhausted = policy.max_attempts > 0 && ended.attempt >= policy.max_attempts;
     let factor = 1u32.checked_shl(attempt - 1).unwrap_or(BACK_OFF_MAX).clamp(1, BACK_OFF_MAX);
     (!exhausted).then(|| start(policy.delay * factor))
+}
+
+/// Returns for how long the task has run, until its end or until `now`.
+pub(crate) fn run_time(task: &Task, now: Time) -> Option<Duration> {
+    let end = if task.status.state.is_final() { task.status.since } else { now };
+    task.ran_since.map(|start| end.since(start))
 }

@@ -11,17 +11,18 @@ use std::{
 
 use weft_model::{
     Service, State, Task, TaskState, Time,
-    object::{Cause, NodeState, Slot, UpdateState},
+    object::{Cause, NodeState, Slot, UpdateState, UpdateStatus},
     spec::{Availability, RestartCondition, UpdateConfig, UpdateOrder},
 };
 
 use crate::{
     draft::Draft,
-    restart::{self, Start},
+    hold,
+    restart::{self, Start, run_time},
     scale::takes_global_task,
     slots::{
         Slots, awaits_node, best, fills, has_failed, is_current, is_ending, is_in_touch,
-        matches_spec, may_stay, must_move, node_of, run_time, serves, was_retired,
+        matches_spec, may_stay, must_move, node_of, serves, was_retired,
     },
     volumes::{self, Home},
 };
@@ -56,6 +57,7 @@ pub(crate) struct Rollout<'a> {
     service: &'a Service,
     slots: &'a Slots,
     pub config: UpdateConfig,
+    update: Option<&'a UpdateStatus>,
     began: Time,
     /// Time for which the first batch is watched.
     first_watch: Duration,
@@ -69,7 +71,8 @@ impl<'a> Rollout<'a> {
     /// Returns `None` if there is no update in progress, and all tasks may stay.
     pub(crate) fn of(draft: &Draft, service: &'a Service, slots: &'a Slots) -> Option<Self> {
         let (state, config) = (draft.state(), service.update_config());
-        let (began, first_watch) = match service.update_in_progress() {
+        let update = hold::open_update(state, service);
+        let (began, first_watch) = match update {
             Some(update) => (update.started, config.first_watch()),
             None => {
                 let nodes = leaving(state, service).filter_map(|task| node_of(state, task));
@@ -84,6 +87,7 @@ impl<'a> Rollout<'a> {
             service,
             slots,
             config,
+            update,
             began,
             first_watch,
             proved: BTreeSet::new(),
@@ -115,9 +119,11 @@ impl<'a> Rollout<'a> {
         running.filter_map(|task| task.ran_since).max().filter(|start| *start >= self.began)
     }
 
-    /// Returns the order for a slot. Two tasks must not write to one volume.
+    /// Returns the order for a slot. Two tasks must not write to one volume, or have one address.
     pub(crate) fn order(&self, slot: Slot) -> UpdateOrder {
-        match volumes::is_exclusive(&self.state, self.service, slot) {
+        let container = &self.service.spec.container;
+        let has_fixed_address = !container.addresses.is_empty() || !container.network_of.is_empty();
+        match has_fixed_address || volumes::is_exclusive(&self.state, self.service, slot) {
             true => UpdateOrder::StopFirst,
             false => self.config.order,
         }
@@ -147,7 +153,11 @@ impl<'a> Rollout<'a> {
     fn is_new(&self, task: &Task) -> bool {
         let had_ended = task.status.state.is_final() && task.status.since < self.began;
         let had_run = task.ran_since.is_some_and(|start| start + self.first_watch < self.began);
-        !had_ended && !had_run && (is_current(self.service, task) || self.service.is_paused())
+        !had_ended
+            && !had_run
+            && (is_current(self.service, task)
+                || self.service.is_paused()
+                || self.update != self.service.update_in_progress())
     }
 
     fn is_failure(&self, task: &Task, slot: &[Arc<Task>]) -> bool {
@@ -188,7 +198,7 @@ impl<'a> Rollout<'a> {
             node.state == NodeState::Down && node.spec.availability != Availability::Drain
         });
         is_lost
-            && self.service.update_in_progress().is_some_and(|it| it.state == UpdateState::Updating)
+            && self.update.is_some_and(|it| it.state == UpdateState::Updating)
             && self.proved.is_empty()
             && !self.first_watch.is_zero()
             && tasks.iter().any(|task| self.is_new(task))
@@ -225,8 +235,7 @@ impl<'a> Rollout<'a> {
             // The old task is the way back if the first new one fails at once. With stop-first,
             // both run only after the old one's node has returned.
             let overlaps = self.order(old.slot) == UpdateOrder::StartFirst
-                || (self.service.update_in_progress().is_some()
-                    && !volumes::is_exclusive(state, self.service, old.slot));
+                || (self.update.is_some() && !volumes::is_exclusive(state, self.service, old.slot));
             let until = self.watched_until(new, UpdateConfig::MONITOR).filter(|_| overlaps);
             return Phase::Overlapping(old, until.unwrap_or(self.now));
         }
@@ -278,7 +287,7 @@ impl<'a> Rollout<'a> {
             // Stopping further tasks could hand their addresses to other services.
             Some(TaskState::New) if is_replaced => Phase::Changing,
             Some(_) => Phase::Stalled,
-            None if is_replaced || self.service.update_in_progress().is_some() => Phase::Changing,
+            None if is_replaced || self.update.is_some() => Phase::Changing,
             None => Phase::Done,
         }
     }

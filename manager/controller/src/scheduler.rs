@@ -48,8 +48,9 @@ pub(crate) fn run(draft: &mut Draft) {
         }
         let state = draft.state();
         let Some(service) = state.service(task.service).cloned() else { continue };
-        let dependency = || start_order::obstacle(state, &service);
-        let dependency = dependencies.entry(service.id).or_insert_with(dependency).clone();
+        let dependency = || start_order::obstacle(state, &service, &task);
+        let dependency =
+            dependencies.entry((service.id, task.spec_version)).or_insert_with(dependency).clone();
         let (home, before) = (volumes::home(state, &service, task.slot), predecessor(&load, &task));
         let is_like_others =
             matches!((&home, task.slot, before), (Home::Anywhere, Slot::Replica(_), None))
@@ -187,9 +188,11 @@ fn choose(
     let mut slot = own.slots.get(&task.slot).into_iter().flatten().filter(|old| old.is_live());
     let planned = slot.find_map(|old| service.rebalance.get(&old.id));
     let followers = sharing::followers(state, service, task);
+    let companions = sharing::companions_node(state, service);
     let places = defined::places(state, service, task.slot);
     for (tasks, node) in load.nodes() {
-        let barred = followers.iter().filter(|other| !constraints::allows(other, node)).count();
+        let barred = followers.iter().filter(|other| !constraints::allows(other, node)).count()
+            + usize::from(companions.is_some_and(|id| id != node.id));
         let is_same = before == Some(node.id);
         let exceeds = is_same && filter::overlap_exceeds_replicas(state, service, task, node);
         let (is_faulty, crowding) = (own.faulty.contains(&node.id), own.spread.crowding(node));

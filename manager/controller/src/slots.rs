@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use weft_model::{
-    Command, Desired, Node, Service, State, Task, TaskState, Time,
+    Command, Desired, Node, Service, State, Task, TaskState,
     object::{Cause, NodeState, Slot},
     spec::Availability,
 };
@@ -12,6 +12,7 @@ use crate::{
     affinity,
     draft::Draft,
     filter::carries_networks,
+    hold,
     volumes::{Waiver, waiver},
 };
 
@@ -83,12 +84,6 @@ pub(crate) fn was_retired(task: &Task) -> bool {
         && task.cause().is_none_or(|cause| cause == Cause::Stopped)
 }
 
-/// Returns for how long the task has run, until its end or until `now`.
-pub(crate) fn run_time(task: &Task, now: Time) -> Option<std::time::Duration> {
-    let end = if task.status.state.is_final() { task.status.since } else { now };
-    task.ran_since.map(|start| end.since(start))
-}
-
 pub(crate) fn is_current(service: &Service, task: &Task) -> bool {
     task.spec_version == service.spec_version
 }
@@ -107,10 +102,10 @@ pub(crate) fn must_move(state: &State, service: &Service, task: &Task) -> bool {
     })
 }
 
-/// Returns whether the task needs no successor. A paused update asks for none.
+/// Returns whether the task needs no successor. An update that is held back asks for none.
 pub(crate) fn may_stay(state: &State, service: &Service, task: &Task) -> bool {
     let is_wanted = is_current(service, task) && !service.rebalance.contains_key(&task.id);
-    (is_wanted || service.is_paused()) && !must_move(state, service, task)
+    (is_wanted || hold::holds(state, service, task.slot)) && !must_move(state, service, task)
 }
 
 pub(crate) fn is_suitable(state: &State, service: &Service, node: &Node) -> bool {

@@ -1,6 +1,6 @@
 //! Holds back the first start of a service until the services that it depends on are ready.
 //!
-//! Later tasks do not wait: the failure of one service must not stop the repair of others.
+//! Later tasks wait only for the job of their update: the failure of one service must not stop the repair of others.
 
 use std::collections::BTreeSet;
 
@@ -9,8 +9,21 @@ use weft_model::{
     stack::{self, Condition},
 };
 
-/// Returns the reason and a hint if the tasks of the service have to wait.
-pub(crate) fn obstacle(state: &State, service: &Service) -> Option<(String, String)> {
+use crate::{hold, sidecar};
+
+/// Returns the reason and a hint if the tasks with the spec of `task` have to wait.
+pub(crate) fn obstacle(state: &State, service: &Service, task: &Task) -> Option<(String, String)> {
+    let waiting = |name: &str, goal| {
+        Some((format!("waiting for service {name} to {goal}"), format!("weft service ps {name}")))
+    };
+    if let Some(step) =
+        hold::awaited(state, service).filter(|_| task.spec_version == service.spec_version)
+    {
+        return waiting(&step.spec.name, "complete");
+    }
+    if sidecar::waits(state, task) {
+        return waiting(&task.container.network_of, "start");
+    }
     let (name, condition) =
         stack::dependencies(&service.spec.labels).find(|(name, condition)| {
             let other = state.service_named(name).filter(|other| other.spec.name == *name);
@@ -24,7 +37,7 @@ pub(crate) fn obstacle(state: &State, service: &Service) -> Option<(String, Stri
         Condition::Healthy => "become healthy",
         Condition::Completed => "complete",
     };
-    Some((format!("waiting for service {name} to {goal}"), format!("weft service ps {name}")))
+    waiting(name, goal)
 }
 
 /// A service that needs no tasks is ready.

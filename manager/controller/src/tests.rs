@@ -9,6 +9,7 @@ mod placing;
 mod plugins;
 mod policies;
 mod rebalancing;
+mod releases;
 mod replacing;
 mod schedules;
 mod volumes;

@@ -1,13 +1,13 @@
 //! Status of a rolling update: pauses it or rolls it back after failures, and completes it.
 
 use weft_model::{
-    Command, Service, Task,
+    Command, Service, State, Task, Time,
     command::UpdateKind,
     object::{UpdateState, UpdateStatus},
     spec::FailureAction,
 };
 
-use crate::{draft::Draft, rollout::Rollout, slots};
+use crate::{draft::Draft, hold, rollout::Rollout, slots};
 
 /// Start of the status message during a rollback.
 const ROLLING_BACK: &str = "rollback in progress";
@@ -16,38 +16,75 @@ const ROLLING_BACK: &str = "rollback in progress";
 pub(crate) fn run(draft: &mut Draft) {
     for service in draft.services() {
         let Some(update) = service.update_in_progress() else { continue };
-        let slots = slots::of(draft.state(), &service);
-        let Some(rollout) = Rollout::of(draft, &service, &slots) else { continue };
-        let Some(failed) = rollout.fatal_failure() else { continue };
-        match service.update_config().failure_action {
-            // The previous spec has nothing to do with a rebalance.
-            _ if !service.rebalance.is_empty() => pause(draft, &service, update, failed),
-            FailureAction::Rollback => roll_back(draft, &service, update, failed),
-            FailureAction::Pause | FailureAction::Continue => {
-                pause(draft, &service, update, failed)
-            }
+        let state = draft.state().clone();
+        let slots = slots::of(&state, &service);
+        let awaited = hold::awaited(&state, &service);
+        let failed = match awaited {
+            Some(step) => hold::failure(&state, step),
+            None => Rollout::of(draft, &service, &slots).and_then(|it| it.fatal_failure()),
+        };
+        let Some(failed) = failed else {
+            note_wait(draft, &service, update, awaited);
+            continue;
+        };
+        // The previous spec has nothing to do with a rebalance.
+        let rolls_back = service.rebalance.is_empty()
+            && service.update_config().failure_action == FailureAction::Rollback;
+        let cause = format!("{} failed: {}", failed.name(), reason(failed));
+        if !(rolls_back && roll_back(draft, &service, &cause)) {
+            let cause = match awaited {
+                Some(_) => format!(": {cause}"),
+                None => format!(
+                    " due to failure or early termination of task {}: {}",
+                    failed.id.short(),
+                    reason(failed)
+                ),
+            };
+            pause(draft, &service, update, &cause);
         }
     }
 }
 
-fn pause(draft: &mut Draft, service: &Service, update: &UpdateStatus, failed: &Task) {
+/// Returns the commands that take back a release whose tasks run, but answer badly.
+pub fn reject(state: &State, now: Time, service: &Service, cause: &str) -> Vec<Command> {
+    let mut draft = Draft::new(state, now);
+    if let Some(update) = service.release_on_trial()
+        && !roll_back(&mut draft, service, cause)
+    {
+        pause(&mut draft, service, update, &format!(": {cause}"));
+    }
+    draft.finish().commands
+}
+
+/// Keeps the name of the awaited step in the message.
+fn note_wait(draft: &mut Draft, service: &Service, update: &UpdateStatus, step: Option<&Service>) {
+    let message = match step {
+        Some(step) => format!("{}{}", UpdateStatus::WAITS_FOR, step.spec.name),
+        None if update.message.starts_with(UpdateStatus::WAITS_FOR) => {
+            "update in progress".to_owned()
+        }
+        None => return,
+    };
+    if message != update.message {
+        set_status(draft, service, UpdateStatus { message, ..update.clone() });
+    }
+}
+
+fn pause(draft: &mut Draft, service: &Service, update: &UpdateStatus, cause: &str) {
     let (state, what) = match update.state {
         UpdateState::RollbackStarted => (UpdateState::RollbackPaused, "rollback"),
         _ if !service.rebalance.is_empty() => (UpdateState::Paused, "rebalance"),
         _ => (UpdateState::Paused, "update"),
     };
-    let message = format!(
-        "{what} paused due to failure or early termination of task {}: {}",
-        failed.id.short(),
-        reason(failed)
-    );
-    set_status(draft, service, UpdateStatus { state, message, ..update.clone() });
+    let message = format!("{what} paused{cause}");
+    set_status(draft, service, UpdateStatus { state, message, pause_after: 0, ..update.clone() });
 }
 
-fn roll_back(draft: &mut Draft, service: &Service, update: &UpdateStatus, failed: &Task) {
+/// Returns false if the former spec cannot be restored, for example because a secret was removed.
+fn roll_back(draft: &mut Draft, service: &Service, cause: &str) -> bool {
     // After a later change such as scaling, the previous spec has the failing release too.
     let former = service.previous.clone().filter(|previous| {
-        update.state == UpdateState::Updating && !previous.makes_same_tasks(&service.spec)
+        service.release_on_trial().is_some() && !previous.makes_same_tasks(&service.spec)
     });
     if let Some(spec) = former
         && let Ok(vips) = draft.state().choose_vips(&spec, &service.vips)
@@ -55,19 +92,31 @@ fn roll_back(draft: &mut Draft, service: &Service, update: &UpdateStatus, failed
         let (expect, kind) = (Some(service.meta.version), UpdateKind::Rollback);
         draft.decide(Command::UpdateService { id: service.id, expect, spec, vips, kind });
     }
-    let Some(next) = draft.state().service(service.id).cloned() else { return };
-    match next.update.clone().filter(|_| next.spec_version != service.spec_version) {
-        Some(status) => {
-            let message = format!("{ROLLING_BACK}: {} failed: {}", failed.name(), reason(failed));
-            set_status(draft, &next, UpdateStatus { message, ..status });
-        }
-        // The former spec cannot be restored, for example because one of its secrets was removed.
-        None => pause(draft, service, update, failed),
-    }
+    let next =
+        draft.state().service(service.id).filter(|it| it.spec_version != service.spec_version);
+    let Some((status, next)) = next.and_then(|it| Some((it.update.clone()?, it.clone()))) else {
+        return false;
+    };
+    set_status(
+        draft,
+        &next,
+        UpdateStatus { message: format!("{ROLLING_BACK}: {cause}"), ..status },
+    );
+    true
 }
 
 /// Ends an update all of whose slots are done.
 pub(crate) fn complete(draft: &mut Draft, service: &Service, update: &UpdateStatus) {
+    let tasks = Vec::from_iter(
+        draft.state().tasks_of(service.id).filter(|it| slots::fills(draft.state(), it)),
+    );
+    let (new, all) =
+        (tasks.iter().filter(|it| slots::is_current(service, it)).count(), tasks.len());
+    if update.pause_after > 0 && new < all {
+        let (state, message) =
+            (UpdateState::Paused, format!("update paused after {new} of {all} tasks"));
+        return set_status(draft, service, UpdateStatus { state, message, ..update.clone() });
+    }
     let (state, message) = match update.state {
         UpdateState::RollbackStarted => (UpdateState::RollbackCompleted, "rollback completed"),
         _ if !service.rebalance.is_empty() => (UpdateState::Completed, "rebalance completed"),

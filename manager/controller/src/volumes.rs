@@ -14,7 +14,7 @@ use weft_model::{
     Desired, Node, NodeId, Service, State, Task, TaskState,
     object::{NodeVolumes, Slot},
     schema::Level,
-    spec::{Access, ContainerSpec, Mount, VolumeScope},
+    spec::{Access, ContainerSpec, Mount, SHARED_LABEL, VolumeScope},
 };
 
 use crate::templates;
@@ -47,24 +47,39 @@ pub struct Use {
     /// Whether no other replica mounts the name. Only such a use causes a binding; the others follow
     /// one that exists.
     pub is_sole: bool,
+    /// Whether several tasks may write it at once. It then counts as sole, so that they meet on one node.
+    pub is_shared: bool,
 }
 
 /// Returns the volumes that can be bound in a slot of a service with this spec.
 pub fn uses(state: &State, service: &Service, container: &ContainerSpec, slot: Slot) -> Vec<Use> {
     let Slot::Replica(number) = slot else { return Vec::new() };
-    let is_alone = service.spec.mode.replicas().is_some_and(|replicas| replicas <= 1);
+    // A one-off command follows the bindings of its service, and causes none.
+    let is_alone = container.one_off.is_none()
+        && service.spec.mode.replicas().is_some_and(|replicas| replicas <= 1);
     let of_mount = |(template, access, of_plugin): (&str, Access, bool)| {
         let name = templates::in_slot(template, service, number)?;
         // Only a node that has the volume of a plugin knows whether its files are local.
         if of_plugin && state.binding(&name).is_none() && copies(state, &name).is_empty() {
             return None;
         }
+        let is_shared = container.mounts.iter().any(|mount| matches!(mount, Mount::Volume { name, labels, .. } if name == template && is_shared(labels)));
         let is_sole = is_alone
+            || is_shared
             || templates::in_slot(template, service, number + 1).is_some_and(|next| next != name);
         let writes = access == Access::ReadWrite;
-        (!is_mounted(state, &name)).then_some(Use { name, writes, is_sole })
+        (!is_mounted(state, &name)).then_some(Use { name, writes, is_sole, is_shared })
     };
     local_mounts(container).filter_map(of_mount).collect()
+}
+
+fn is_shared(labels: &BTreeMap<String, String>) -> bool {
+    labels.get(SHARED_LABEL).is_some_and(|value| value == "true")
+}
+
+/// Returns whether `new` has all volumes of `old` that can be bound.
+pub(crate) fn includes(new: &ContainerSpec, old: &ContainerSpec) -> bool {
+    local_mounts(old).all(|mount| local_mounts(new).any(|it| it == mount))
 }
 
 /// Returns whether a task mounts a volume that can be bound.

@@ -1,10 +1,11 @@
 //! Logs of a service: reads them from the nodes of its tasks and merges them.
 
+mod past;
 mod task;
 
 use std::{collections::BTreeSet, pin::Pin, sync::Arc, time::Duration};
 
-use futures::{Stream, StreamExt as _, stream::FuturesUnordered};
+use futures::{Stream, StreamExt as _, future::try_join_all, stream::FuturesUnordered};
 use tokio::{
     sync::mpsc,
     time::{Instant, sleep_until},
@@ -15,11 +16,11 @@ use weft_model::compatibility::Former;
 use weft_model::{ServiceId, State, Task, TaskId};
 use weft_proto::{
     convert::environment::shown_to,
-    v1::{AgentLogsRequest, ServiceLogsRequest, ServiceLogsResponse},
+    v1::{AgentLogsRequest, KeptLogsRequest, ServiceLogsRequest, ServiceLogsResponse},
 };
 
 use crate::{manager::Manager, resolve};
-use task::TaskLog;
+use task::{Source, TaskLog};
 
 /// Maximum number of tasks whose logs are read at once.
 const TASKS_MAX: usize = 1_000;
@@ -56,7 +57,7 @@ impl Target {
     }
 }
 
-/// Returns the log lines of all tasks as they arrive. If some could not be read, the stream ends
+/// Returns the log lines of all tasks. If some could not be read, the stream ends
 /// with an error that names them, after the lines of the others.
 pub(super) fn gather(
     manager: Manager,
@@ -64,15 +65,18 @@ pub(super) fn gather(
     request: &ServiceLogsRequest,
     caller: Extensions,
 ) -> Result<Lines, Status> {
-    let target = Target::named(state, &request.target)?;
-    let tasks = target.tasks(state);
-    check_count(tasks.len())?;
+    let mut targets = Vec::new();
+    for name in request.others.iter().chain([&request.target]) {
+        let target = Target::named(state, name)?;
+        targets.push((target, target.tasks(state)));
+        check_count(targets.iter().map(|(_, tasks)| tasks.len()).sum())?;
+    }
     let ServiceLogsRequest { follow, tail, since, .. } = *request;
     let question = AgentLogsRequest { task_id: String::new(), follow, tail, since };
     let (sender, lines) = mpsc::channel(QUEUE);
     tokio::spawn(async move {
         tokio::select! {
-            result = merge(&manager, target, tasks, question, &sender) => if let Err(status) = result {
+            result = send(&manager, targets, question, &sender) => if let Err(status) = result {
                 // Fails if the caller has disconnected.
                 let _ = sender.send(Err(status)).await;
             },
@@ -90,20 +94,70 @@ fn check_count(tasks: usize) -> Result<(), Status> {
     Err(Status::resource_exhausted(message))
 }
 
-/// Reads the logs of `tasks`. A follower of a service also gets those of its later tasks.
-async fn merge(
+/// Sends the past in the order of time. A follower gets the lines of unfinished tasks as they arrive.
+async fn send(
     manager: &Manager,
-    target: Target,
-    tasks: Vec<Arc<Task>>,
+    targets: Vec<(Target, Vec<Arc<Task>>)>,
     question: AgentLogsRequest,
     sender: &Sender,
 ) -> Result<(), Status> {
-    let read = |task, tail| {
-        TaskLog::new(manager, task, AgentLogsRequest { tail, ..question.clone() }, sender).run()
+    let known = || targets.iter().flat_map(|(_, tasks)| tasks);
+    let mut sources = Vec::new();
+    let service_ids = Vec::from_iter(targets.iter().filter_map(|(target, _)| match target {
+        Target::Service(id) => Some(id.to_string()),
+        Target::Task(_) => None,
+    }));
+    // Who asks for the last lines, or for those to come, does not mean a week of removed tasks.
+    if !service_ids.is_empty()
+        && (question.since.is_some() || (question.tail.is_none() && !question.follow))
+    {
+        sources = past::kept(manager, KeptLogsRequest { service_ids, since: question.since }).await;
+        sources.retain(|(_, kept)| known().all(|task| task.id != kept.id));
+    }
+    let state = manager.view();
+    let is_past = |task: &Task| {
+        !question.follow
+            || (task.status.state.is_final()
+                && task.node.and_then(|id| state.node(id)).is_some_and(|node| node.in_touch()))
+    };
+    sources.extend(known().filter(|task| is_past(task)).map(|task| (None, Source::of(task))));
+    let sent = sources.iter().map(|(_, task)| task.id).collect();
+    drop(state);
+    let mut errors = past::send(manager, sources, &question, sender).await;
+    let followed = targets
+        .iter()
+        .filter(|_| question.follow)
+        .map(|(target, tasks)| follow(manager, *target, tasks, &sent, &question, sender));
+    errors.extend(try_join_all(Vec::from_iter(followed)).await?.concat());
+    let Some(first) = errors.first() else { return Ok(()) };
+    let words: Vec<_> = errors.iter().map(Status::message).collect();
+    Err(weft_proto::convert::status::hinted(first.code(), words.join("; "), None))
+}
+
+/// Follows the `tasks` that were not `sent`, and the later tasks of a service. Returns their errors.
+async fn follow(
+    manager: &Manager,
+    target: Target,
+    tasks: &[Arc<Task>],
+    sent: &BTreeSet<TaskId>,
+    question: &AgentLogsRequest,
+    sender: &Sender,
+) -> Result<Vec<Status>, Status> {
+    let read = |task: Arc<Task>, tail| {
+        TaskLog::new(
+            manager,
+            Source::of(&task),
+            AgentLogsRequest { tail, ..question.clone() },
+            sender,
+        )
+        .run()
     };
     let mut known: BTreeSet<TaskId> = tasks.iter().map(|task| task.id).collect();
-    let mut logs: FuturesUnordered<_> =
-        tasks.into_iter().map(|task| read(task, question.tail)).collect();
+    let mut logs: FuturesUnordered<_> = tasks
+        .iter()
+        .filter(|task| !sent.contains(&task.id))
+        .map(|task| read(Arc::clone(task), question.tail))
+        .collect();
     let mut errors: Vec<Status> = Vec::new();
     let mut changes = manager.store().watch();
     // Tasks may have been created since `tasks` was read.
@@ -112,8 +166,8 @@ async fn merge(
     loop {
         let state = manager.view();
         let service = match target {
-            Target::Service(id) if question.follow => state.service(id),
-            Target::Service(_) | Target::Task(_) => None,
+            Target::Service(id) => state.service(id),
+            Target::Task(_) => None,
         };
         // After such a refusal, as with the log driver `none`, later tasks would give no lines either.
         let is_refused = errors.iter().any(|error| {
@@ -149,7 +203,5 @@ async fn merge(
             () = sleep_until(last_end + JOB_SETTLED), if is_settling => break,
         }
     }
-    let Some(first) = errors.first() else { return Ok(()) };
-    let words: Vec<_> = errors.iter().map(Status::message).collect();
-    Err(weft_proto::convert::status::hinted(first.code(), words.join("; "), None))
+    Ok(errors)
 }

@@ -156,7 +156,8 @@ pub(super) fn uses(state: &State, wire: &v1::ServiceSpec) -> Result<Vec<SecretUs
             0 => secret.newest(),
             number => SecretVersion { id: secret.id, number },
         });
-        Ok(SecretUse { version, ..convert::use_of(kind, &secret.spec.name, reference) })
+        let archive = secret.spec.labels.contains_key(weft_model::secret::ARCHIVE_LABEL);
+        Ok(SecretUse { version, archive, ..convert::use_of(kind, &secret.spec.name, reference) })
     };
     wire.container.iter().flat_map(convert::references_of).map(find).collect()
 }

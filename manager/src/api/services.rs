@@ -7,6 +7,7 @@ use std::{
 
 use tonic::{Code, Request, Response, Status};
 use weft_manager_controller::{
+    hold,
     ids::{IdSource, SeededIds},
     ingress, templates,
     volumes::notices,
@@ -14,6 +15,7 @@ use weft_manager_controller::{
 use weft_model::{
     Command, Service, ServiceId, State, Task,
     command::UpdateKind,
+    object::{StackRelease, UpdateState},
     spec::{Field, Invalid, ServicePort, ServiceSpec},
 };
 use weft_proto::{
@@ -31,7 +33,7 @@ use weft_proto::{
 };
 
 use super::{
-    Answer, Api, changes, logs, pages, plan, route_certificates, secrets, service_actions,
+    Answer, Api, changes, logs, one_off, pages, plan, route_certificates, secrets, service_actions,
 };
 use crate::{resolve, shared::named};
 
@@ -90,7 +92,25 @@ impl ServiceService for Api {
             }
             Ok(command)
         };
-        let (id, state) = manager.decide(name, choice).await?;
+        let with_pause = |state: &State, ids: &mut dyn IdSource| {
+            let command = choice(state, ids)?;
+            let service =
+                resolve::service(&plan::applied(state, command.clone())?, &request.service)?;
+            let pause = pause_after(&service, request.pause_after).ok_or_else(|| {
+                hinted(
+                    Code::FailedPrecondition,
+                    "the change starts no rolling update",
+                    Some("leave out --pause-after"),
+                )
+            })?;
+            Ok((vec![command, pause], ()))
+        };
+        let (id, state) = if request.pause_after == 0 {
+            manager.decide(name, choice).await?
+        } else {
+            manager.core.decide_all(name, with_pause).await?;
+            (request.service.clone(), manager.view())
+        };
         Ok(Response::new(UpdateServiceResponse { service: Some(changed(&state, &id)?) }))
     }
 
@@ -127,6 +147,13 @@ impl ServiceService for Api {
 
     async fn run(&self, request: Request<v1::RunServiceRequest>) -> Answer<v1::RunServiceResponse> {
         service_actions::run(self, request.get_ref()).await.map(Response::new)
+    }
+
+    async fn run_command(
+        &self,
+        request: Request<v1::RunCommandRequest>,
+    ) -> Answer<v1::RunServiceResponse> {
+        one_off::run(self, request.get_ref()).await.map(Response::new)
     }
 
     async fn rebalance(
@@ -180,6 +207,10 @@ pub(super) fn requested_update(
     service: &Service,
     request: &UpdateServiceRequest,
 ) -> Result<Command, Status> {
+    if service.spec.container.one_off.is_some() {
+        let (message, hint) = ("a one-off command cannot be changed", "end it, and run another");
+        return Err(hinted(Code::FailedPrecondition, message, Some(hint)));
+    }
     let wire = changes::service(&service.spec, request).map_err(|error| invalid(&error))?;
     let mut spec = parse_spec(state, &wire)?;
     if wire.registry_credentials.is_none() {
@@ -191,8 +222,32 @@ pub(super) fn requested_update(
         state.take_newest_secrets(&mut spec);
     }
     let expect = (request.version != 0).then_some(request.version);
-    let kind = if resumes(state, service, &spec) { UpdateKind::Resume } else { UpdateKind::Update };
+    let kind = match resumes(state, service, &spec) {
+        true => UpdateKind::Resume,
+        false if supersedes(state, service, &spec) => UpdateKind::Supersede,
+        false => UpdateKind::Update,
+    };
     update(state, service, spec, expect, kind)
+}
+
+/// Returns whether a spec replaces one that is held back while tasks of the previous spec serve.
+fn supersedes(state: &State, service: &Service, spec: &ServiceSpec) -> bool {
+    let serves = |previous: &Arc<ServiceSpec>| {
+        !previous.makes_same_tasks(spec)
+            && state
+                .tasks_of(service.id)
+                .any(|task| task.is_live() && state.has_spec(task, previous))
+    };
+    service.update.as_ref().is_some_and(|it| it.state != UpdateState::RollbackPaused)
+        && hold::is_held(state, service)
+        && service.previous.as_ref().is_some_and(serves)
+        && state.supports(StackRelease::LEVEL)
+}
+
+/// Returns the command that limits an update which has just begun to some slots.
+pub(super) fn pause_after(service: &Service, slots: u32) -> Option<Command> {
+    let is_open = slots > 0 && service.release_on_trial().is_some_and(|it| !it.is_canary());
+    is_open.then_some(Command::PauseAfter { id: service.id, slots })
 }
 
 /// Returns whether a spec repeats a paused update, at most with other settings for updates. Any
@@ -201,6 +256,7 @@ fn resumes(state: &State, service: &Service, spec: &ServiceSpec) -> bool {
     let present = &*service.spec;
     let repeated = || ServiceSpec {
         update: present.update,
+        max_errors_ppm: present.max_errors_ppm,
         deployed: present.deployed.clone(),
         registry_auth: present.registry_auth.clone(),
         ..spec.clone()

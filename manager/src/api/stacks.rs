@@ -1,9 +1,11 @@
 //! The stack API. All changes of a call are decided on a draft, and become one log entry.
 
 mod deploy;
+mod history;
 mod obstacles;
 mod older;
 mod remove;
+mod rollback;
 
 use std::sync::Arc;
 
@@ -49,6 +51,29 @@ impl StackService for Api {
         Ok(Response::new(v1::DeployStackResponse { changes }))
     }
 
+    async fn history(
+        &self,
+        request: Request<v1::StackHistoryRequest>,
+    ) -> Answer<v1::StackHistoryResponse> {
+        let releases =
+            history::to_wire(&*self.manager()?.current().await?, &request.get_ref().stack)?;
+        Ok(Response::new(v1::StackHistoryResponse { releases }))
+    }
+
+    async fn rollback(
+        &self,
+        request: Request<v1::RollbackStackRequest>,
+    ) -> Answer<v1::RollbackStackResponse> {
+        let request = request.into_inner();
+        let choice = |state: &State, ids: &mut dyn IdSource| {
+            let mut draft = Draft::new(state);
+            let answer = draft.roll_back(&request, ids)?;
+            Ok((if request.plan { Vec::new() } else { draft.commands }, answer))
+        };
+        let answer = self.manager()?.core.decide_all(named(&request)?, choice).await?;
+        Ok(Response::new(answer.unwrap_or_default()))
+    }
+
     async fn remove(
         &self,
         request: Request<v1::RemoveStackRequest>,
@@ -62,6 +87,9 @@ impl StackService for Api {
         let choice = |state: &State, _: &mut dyn IdSource| {
             let mut draft = Draft::new(state);
             draft.remove(stack, |object| only.is_empty() || only.contains(&object.id))?;
+            if only.is_empty() && !state.stack_releases(stack).is_empty() {
+                draft.apply_silently(Command::ForgetReleases { stack: stack.clone() })?;
+            }
             Ok((draft.commands, answer(&draft.state, draft.changes)))
         };
         Ok(Response::new(match manager.core.decide_all(named(&request)?, choice).await? {
@@ -79,7 +107,7 @@ async fn decide(
 ) -> Result<Option<(State, Vec<v1::StackChange>)>, Status> {
     let choice = |state: &State, ids: &mut dyn IdSource| {
         let mut draft = Draft::new(state);
-        draft.deploy(request, ids, allocated)?;
+        draft.as_release(request, |draft| draft.deploy(request, ids, allocated))?;
         draft.check_certificates(state, manager.core.clock.now())?;
         let commands = if request.plan { Vec::new() } else { draft.commands };
         Ok((commands, (draft.state, draft.changes)))

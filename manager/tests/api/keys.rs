@@ -198,7 +198,10 @@ async fn encryption_follows_the_network_option_or_the_cluster_default() {
 
     let port = UpdateClusterRequest { wireguard_port: Some(4500), ..Default::default() };
     let (what, hint) = refused(update(port).await, Code::FailedPrecondition);
-    assert!(what.contains("is encrypted") && hint.contains("remove"), "{what}; {hint}");
+    assert!(
+        what.contains("encrypted networks needs Weft 0.4.0") && hint.contains("upgrade"),
+        "{what}; {hint}"
+    );
     let age = |seconds| {
         wire!(UpdateClusterRequest { key_rotation: duration(Duration::from_secs(seconds)) })
     };

@@ -178,6 +178,13 @@ impl AgentService for Agent {
         Err(Status::unimplemented(""))
     }
 
+    async fn kept_logs(
+        &self,
+        _: Request<weft_proto::v1::KeptLogsRequest>,
+    ) -> Answer<weft_proto::v1::KeptLogsResponse> {
+        Err(Status::unimplemented(""))
+    }
+
     async fn links(&self, _: Request<AgentLinksRequest>) -> Answer<NodeLinksResponse> {
         let hostname = "a peer of the agent".to_owned();
         let peers = vec![TunnelPeer { hostname, ..TunnelPeer::default() }];

@@ -28,11 +28,25 @@ pub struct PolicyItem {
 impl State {
     pub(super) fn policy_items(&self, network: &Network) -> Vec<PolicyItem> {
         let id = |name: &str| self.service_named(name).map(|it| it.id);
-        let items = network.policies.iter().filter_map(|policy| {
-            let ports = policy.ports.clone();
-            Some(PolicyItem { from: id(&policy.from), device: None, to: id(&policy.to)?, ports })
-        });
-        let mut items: Vec<_> = items.collect();
+        // A one-off command counts as its service.
+        let ids = |name: &str| {
+            Vec::from_iter(
+                id(name).into_iter().flat_map(|id| self.one_offs(id).map(|it| it.id).chain([id])),
+            )
+        };
+        let mut items = Vec::new();
+        for policy in &network.policies {
+            let mut clients = Vec::from_iter(ids(&policy.from).into_iter().map(Some));
+            clients.resize(clients.len().max(1), None);
+            for to in ids(&policy.to) {
+                items.extend(clients.iter().map(|&from| PolicyItem {
+                    from,
+                    device: None,
+                    to,
+                    ports: policy.ports.clone(),
+                }));
+            }
+        }
         let protected: BTreeSet<_> = items.iter().map(|item| item.to).collect();
         for external in self.externals().filter(|it| it.network == network.id) {
             for (name, ports) in external.wanted_device().iter().flat_map(|it| &it.allow) {

@@ -19,6 +19,9 @@ pub struct UpdateStatus {
     pub started: Time,
     pub completed: Option<Time>,
     pub message: String,
+    /// Number of slots after which the update pauses, or has paused; 0: it goes on to the end.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub pause_after: u32,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,6 +38,16 @@ pub enum UpdateState {
     RollbackPaused,
     /// The previous spec has been restored.
     RollbackCompleted,
+}
+
+impl UpdateStatus {
+    /// Start of the message while the update waits for a job, whose name follows.
+    pub const WAITS_FOR: &str = "update waits for ";
+
+    /// Returns whether the update has paused on request.
+    pub fn is_canary(&self) -> bool {
+        self.state == UpdateState::Paused && self.pause_after > 0
+    }
 }
 
 impl UpdateState {
@@ -107,7 +120,14 @@ impl Service {
         self.update.as_ref().filter(|update| states.contains(&update.state))
     }
 
-    /// Returns whether an update or rollback was paused by a failure.
+    /// Returns the update that is in progress or was paused on request. Rollbacks and rebalances are none.
+    pub fn release_on_trial(&self) -> Option<&UpdateStatus> {
+        self.update.as_ref().filter(|it| {
+            self.rebalance.is_empty() && (it.state == UpdateState::Updating || it.is_canary())
+        })
+    }
+
+    /// Returns whether an update or rollback was paused, by a failure or on request.
     pub fn is_paused(&self) -> bool {
         let states = [UpdateState::Paused, UpdateState::RollbackPaused];
         self.update.as_ref().is_some_and(|update| states.contains(&update.state))

@@ -113,6 +113,15 @@ pub struct ContainerSpec {
     /// only.
     #[serde(default, skip_serializing_if = "is_default")]
     pub host_network: bool,
+    /// Fixed addresses on the networks that contain them, for services only.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub addresses: Vec<IpAddr>,
+    /// Name of the service whose network namespace the task shares, for services only.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub network_of: String,
+    /// The service for which a task runs a one-off command. It runs only while a client is attached.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub one_off: Option<crate::id::ServiceId>,
     /// The node finds the image by its name. Release 0.1.0 has directories only.
     #[serde(default, skip_serializing_if = "is_default")]
     pub by_name: bool,

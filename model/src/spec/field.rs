@@ -149,6 +149,7 @@ fields! {
     NamedPort: Setting("named-port"),
     Route: Phrase("route"),
     PreferNear: Setting("prefer-near"),
+    MaxErrorRatio: Setting("max-error-ratio"),
     EndpointMode: Setting("endpoint-mode"),
     RestartCondition: Setting("restart-condition"),
     RestartDelay: Setting("restart-delay"),

@@ -42,8 +42,8 @@ pub use health::{Health, HealthTest};
 pub use image::{OCI_LAYOUT, ROOTFS};
 pub use log::{LogConfig, LogDriver, Rotation};
 pub use mount::{
-    Access, Missing, Mount, Propagation, SCOPE_LABEL, ULIMITS, Ulimit, VolumeScope, cdi_name,
-    check_volume_driver, check_volume_name, unnamed_volume_warning,
+    Access, Missing, Mount, Propagation, SCOPE_LABEL, SHARED_LABEL, ULIMITS, Ulimit, VolumeScope,
+    cdi_name, check_volume_driver, check_volume_name, unnamed_volume_warning,
 };
 pub use name::{check_device, check_label_count, check_name, check_new_device, escape};
 pub use named_port::NamedPort;

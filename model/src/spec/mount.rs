@@ -12,6 +12,8 @@ const MODE_MAX: u32 = 0o7777;
 const VOLUME_NAME_MAX: usize = 255;
 /// Label of a volume that stands for the [`VolumeScope`] of its mount, which Docker's API lacks.
 pub const SCOPE_LABEL: &str = "weft.scope";
+/// Label of a volume that several tasks may write at once, with the value `true`.
+pub const SHARED_LABEL: &str = "weft.shared";
 /// Resources of setrlimit(2), as Docker names them.
 pub const ULIMITS: [&str; 15] = [
     "core",

@@ -94,6 +94,9 @@ pub struct SecretUse {
     pub uid: u32,
     pub gid: u32,
     pub mode: u32,
+    /// Whether the content is unpacked: see [`crate::secret::ARCHIVE_LABEL`].
+    #[serde(default, skip_serializing_if = "crate::schema::is_default")]
+    pub archive: bool,
 }
 
 impl SecretUse {
@@ -133,7 +136,10 @@ pub(super) fn check_uses(uses: &[SecretUse], mounts: &[Mount]) -> Result<(), Inv
     let mounts = mounts.iter().map(|mount| mount.target().to_owned());
     let paths: Vec<_> = uses.iter().map(SecretUse::path).chain(mounts).collect();
     for (usage, path) in uses.iter().zip(&paths) {
-        if paths.iter().filter(|other| Path::new(other).starts_with(path)).count() > 1 {
+        let covers = |other: &Path| {
+            if usage.archive { other == Path::new(path) } else { other.starts_with(path) }
+        };
+        if paths.iter().filter(|other| covers(Path::new(other))).count() > 1 {
             let reason = "another secret, config or mount is at or below this path";
             return Err(Invalid::new(usage.kind.field(), format!("target={path}"), reason)
                 .hint("choose another one: source=NAME,target=FILE"));

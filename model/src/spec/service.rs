@@ -204,6 +204,9 @@ pub struct ServiceSpec {
     #[serde(default, skip_serializing_if = "is_default")]
     pub rollback: Option<UpdateConfig>,
     pub update: UpdateConfig,
+    /// Share of answers with 5xx, in parts per million, by which new tasks may exceed the old ones.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub max_errors_ppm: Option<u32>,
     /// Incremented to replace all tasks although nothing else has changed.
     pub force_update: u64,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -239,6 +242,7 @@ impl ServiceSpec {
             reservations: Reservations::default(),
             rollback: None,
             update: UpdateConfig::default(),
+            max_errors_ppm: None,
             force_update: 0,
             unused_log: super::UnusedLog::default(),
             host_lines: Vec::new(),
@@ -275,6 +279,7 @@ impl ServiceSpec {
             restart: _,
             rollback: _,
             update: _,
+            max_errors_ppm: _,
             unused_log: _,
             host_lines: _,
             deployed: _,
@@ -370,7 +375,35 @@ impl ServiceSpec {
             on_host.or(self.mode.is_job().then_some("the service is a job")),
         )?;
         named_port::check_named_ports(&self.named_ports, self.container.host_network)?;
+        self.check_namespace()?;
         self.check_networks()
+    }
+
+    fn check_namespace(&self) -> Result<(), Invalid> {
+        let ContainerSpec { addresses, network_of, host_network, .. } = &self.container;
+        let is_single = self.mode.replicas().is_some_and(|replicas| replicas <= 1);
+        if let Some(address) = addresses.first()
+            && !(is_single && self.endpoint_mode == EndpointMode::Dnsrr)
+        {
+            return Err(Invalid::new(
+                Field::Ip,
+                address,
+                "needs a single replica, and the endpoint mode dnsrr",
+            )
+            .hint("remove the address, and reach the service by its name"));
+        }
+        let reason =
+            match self.placement.affinities().any(|it| it == (super::Affinity::Beside, network_of))
+            {
+                _ if network_of.is_empty() => return Ok(()),
+                _ if !is_single => "needs a single replica",
+                _ if *host_network || self.is_exposed() || !self.networks.is_empty() => {
+                    "excludes networks, ports and routes; give them to that service"
+                }
+                false => "needs the constraint service==NAME",
+                true => return Ok(()),
+            };
+        Err(Invalid::new(Field::Network, format!("service:{network_of}"), reason))
     }
 
     fn check_schedule(&self) -> Result<(), Invalid> {
@@ -384,6 +417,10 @@ impl ServiceSpec {
 
     fn check_updates(&self) -> Result<(), Invalid> {
         self.update.check(Field::UpdateDelay, Field::UpdateMonitor)?;
+        if self.max_errors_ppm.is_some() && self.mode.is_job() {
+            return Err(Invalid::new(Field::MaxErrorRatio, "", "does not apply to a job")
+                .hint("give it to the service that answers requests"));
+        }
         let Some(rollback) = self.rollback else { return Ok(()) };
         if rollback.failure_action == FailureAction::Rollback {
             return Err(Invalid::new(

@@ -71,7 +71,9 @@ impl State {
         given: &[IpAddr],
     ) -> Result<Vec<IpAddr>, Rejected> {
         let network = self.network(id).ok_or_else(|| not_found("network", id))?;
-        let taken = |address: &IpAddr| self.is_taken(id, address);
+        let taken = |address: &IpAddr| {
+            self.is_taken(id, address) || self.services.refers(Referent::FixedAddress(*address))
+        };
         let mut chosen: Vec<IpAddr> = given.to_vec();
         for family in [Family::V4, Family::V6] {
             if given.iter().any(|address| family.is_of(*address)) {

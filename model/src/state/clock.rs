@@ -79,6 +79,7 @@ impl State {
         each!(it in networks: it.subnets.iter_mut().flat_map(|subnet| subnet.resting.values_mut()));
         each!(it in host_certificates: it.times_mut());
         each!(it in bindings: [&mut it.meta.updated]);
+        each!(it in stack_releases: it.iter_mut().map(|release| &mut release.time));
         each!(it in faults: [&mut it.ends]);
         each!(it in requests: [&mut it.at]);
     }

@@ -53,7 +53,21 @@ impl State {
                 hint: "remove the networks first".to_owned(),
             });
         }
-        let encrypted = self.networks().find(|network| network.encrypted);
+        let may_move = self.level >= super::level::WIREGUARD_PORT_MOVES;
+        if may_move
+            && found.spec.wireguard_port != spec.wireguard_port
+            && self.publishes_near(spec.wireguard_port)
+        {
+            let error = Invalid::new(
+                Field::WireguardPort,
+                spec.wireguard_port,
+                "a service publishes one of its ports",
+            );
+            return Err(error
+                .hint("choose another one; weft service ls shows those in use")
+                .into());
+        }
+        let encrypted = self.networks().find(|network| network.encrypted && !may_move);
         if let Some(network) =
             encrypted.filter(|_| found.spec.wireguard_port != spec.wireguard_port)
         {

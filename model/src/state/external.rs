@@ -40,10 +40,8 @@ impl State {
             return Err(Rejected::Forbidden {
                 what: format!("{} cannot join network {}", new.name, network.spec.name),
                 why: "the network is not attachable".to_owned(),
-                hint: format!(
-                    "create the network with: weft network create --attachable {}",
-                    network.spec.name
-                ),
+                hint: "run the command with the networks of a service: weft service run SERVICE -- COMMAND; \
+                       or create the network again, with --attachable".to_owned(),
             });
         }
         check_label(Field::Name, &new.name)?;

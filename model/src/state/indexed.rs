@@ -25,6 +25,10 @@ pub(super) enum Referent {
     Network(NetworkId),
     Service(ServiceId),
     Address(NetworkId, IpAddr),
+    /// The address that the task of a service must have.
+    FixedAddress(IpAddr),
+    /// The services of one-off commands.
+    OneOff,
     /// One of several networks of a service.
     OneOfNetworks(NetworkId),
     /// Hash of a name or alias in lower case. Different names may have the same.
@@ -112,7 +116,15 @@ impl Refers for Service {
         let aliases = self.spec.networks.iter().flat_map(|usage| &usage.aliases);
         let names = aliases.chain([&self.spec.name]).map(|name| Referent::name(name));
         let affinity = self.spec.placement.affinities().next().map(|_| Referent::Affinity);
-        vips.chain(networks).chain(ingress).chain(affinity).chain(names).collect()
+        let fixed = self.spec.container.addresses.iter().copied().map(Referent::FixedAddress);
+        let one_off = self.spec.container.one_off.map(|_| Referent::OneOff);
+        vips.chain(networks)
+            .chain(ingress)
+            .chain(fixed)
+            .chain(one_off)
+            .chain(affinity)
+            .chain(names)
+            .collect()
     }
 }
 

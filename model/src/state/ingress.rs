@@ -173,7 +173,9 @@ impl State {
                 return Err(Rejected::Forbidden {
                     what: format!("port {port} cannot be published"),
                     why: format!("it is already in use by {user}"),
-                    hint: "choose another port; weft service ls shows those in use".to_owned(),
+                    hint: self.how_to_free(port).unwrap_or_else(|| {
+                        "choose another port; weft service ls shows those in use".to_owned()
+                    }),
                 });
             }
         }
@@ -195,5 +197,24 @@ impl State {
         };
         let (user, _) = rivals.iter().find(|(_, other)| collides(other))?;
         Some(format!("service {user}"))
+    }
+
+    fn how_to_free(&self, port: &ServicePort) -> Option<String> {
+        let present = Some(self.cluster()?.spec.wireguard_port)
+            .filter(|it| port.key() == (Protocol::Udp, *it))?;
+        let free = (52_820..65_000)
+            .step_by(1000)
+            .find(|it| *it != present && !self.publishes_near(*it))?;
+        Some(format!(
+            "move the cluster's WireGuard, and open its new port in the provider's firewall: weft cluster update --wireguard-port {free}"
+        ))
+    }
+
+    /// Returns whether a service has one of the ports of links, relays and devices that go with a
+    /// WireGuard port.
+    pub(super) fn publishes_near(&self, first: u16) -> bool {
+        let used = first.saturating_sub(2)..first.saturating_add(2 * crate::tunnel::LANES_MAX);
+        let mut ports = self.publishing_services().flat_map(|it| &it.spec.ports);
+        ports.any(|port| port.protocol == Protocol::Udp && used.contains(&port.published))
     }
 }

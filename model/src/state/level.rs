@@ -26,6 +26,8 @@ const DEVICES: Level = 2;
 const DEVICE_MOVES: Level = 3;
 /// Level that knows the network option `routers`.
 const ROUTERS: Level = 3;
+/// Level from which the WireGuard port can be changed while networks use it.
+pub(super) const WIREGUARD_PORT_MOVES: Level = 3;
 /// Level that allows secrets and configs.
 const SECRETS: Level = 1;
 /// Level from which an unreachable manager can be demoted however many others are unreachable.
@@ -126,6 +128,11 @@ impl State {
         if !is_above(ROUTERS) && proposal.commands.iter().any(has_routers) {
             return Some((ROUTERS, "the network option routers".to_owned()));
         }
+        if !is_above(WIREGUARD_PORT_MOVES)
+            && proposal.commands.iter().any(|it| self.moves_wireguard_port(it))
+        {
+            return Some((WIREGUARD_PORT_MOVES, "another port for encrypted networks".to_owned()));
+        }
         if is_above(2) {
             return named;
         }
@@ -169,6 +176,12 @@ impl State {
             })
         };
         named.or_else(outside)
+    }
+
+    pub(super) fn moves_wireguard_port(&self, command: &Command) -> bool {
+        let Command::UpdateCluster { spec, .. } = command else { return false };
+        self.cluster().is_some_and(|it| it.spec.wireguard_port != spec.wireguard_port)
+            && self.networks().any(|network| network.encrypted)
     }
 
     /// Returns whether a command assigns an address outside of the range of its subnet.

@@ -162,7 +162,12 @@ impl State {
             self.services().flat_map(|service| service.previous.iter().chain([&service.spec]));
         let starting = self.tasks().filter(|task| task.is_starting()).map(|task| &*task.container);
         let containers = specs.map(|spec| &spec.container).chain(starting);
-        let used: BTreeSet<_> = containers.flat_map(|spec| spec.secret_versions()).collect();
+        let mut used: BTreeSet<_> = containers.flat_map(|spec| spec.secret_versions()).collect();
+        // The rollback of a stack restores its configs, but no password that was replaced.
+        let released = self.released_specs().flat_map(|spec| &spec.container.secrets);
+        used.extend(
+            released.filter(|it| it.kind == SecretKind::Config).filter_map(|it| it.version),
+        );
         for secret in changed {
             let mut next = Secret::clone(&secret);
             next.earlier

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
-use super::{State, expect_version, not_found, runs};
+use super::{Referent, State, expect_version, not_found, runs};
 use crate::{
     command::{Applied, UpdateKind},
     id::{NetworkId, ServiceId},
@@ -15,6 +15,11 @@ use crate::{
 type Vips = BTreeMap<NetworkId, Vec<IpAddr>>;
 
 impl State {
+    /// Returns the jobs that run one-off commands of a service.
+    pub fn one_offs(&self, of: ServiceId) -> impl Iterator<Item = &Arc<Service>> {
+        self.services.of(Referent::OneOff).filter(move |it| it.spec.container.one_off == Some(of))
+    }
+
     pub(super) fn create_service(
         &mut self,
         id: ServiceId,
@@ -62,7 +67,9 @@ impl State {
         let mut next = Service::clone(&service);
         next.meta.touch(self.now);
         // The spec before the paused update stays the target of a rollback.
-        if kind != UpdateKind::Resume && !service.spec.differs_only_in_deployed(spec) {
+        if !matches!(kind, UpdateKind::Resume | UpdateKind::Supersede)
+            && !service.spec.differs_only_in_deployed(spec)
+        {
             next.previous = Some(Arc::clone(&service.spec));
         }
         next.spec = Arc::clone(spec);
@@ -73,6 +80,9 @@ impl State {
         } else if replaces {
             next.spec_version = next.meta.version;
             next.rebalance.clear();
+        }
+        if replaces && kind == UpdateKind::Rollback {
+            self.note_taken_back(&service.spec);
         }
         if service.spec.routes != spec.routes {
             self.reroute_tasks(&next);
@@ -85,13 +95,14 @@ impl State {
         }
         if replaces || kind == UpdateKind::Resume {
             let (state, message) = match kind {
-                UpdateKind::Update | UpdateKind::Resume => {
+                UpdateKind::Update | UpdateKind::Resume | UpdateKind::Supersede => {
                     (UpdateState::Updating, "update in progress")
                 }
                 UpdateKind::Rollback => (UpdateState::RollbackStarted, "rollback in progress"),
             };
             let message = message.to_owned();
-            let status = UpdateStatus { state, started: self.now, completed: None, message };
+            let status =
+                UpdateStatus { state, started: self.now, completed: None, message, pause_after: 0 };
             // A job is not rolled out: it runs again.
             next.update = (!spec.mode.is_job()).then_some(status);
         }
@@ -160,11 +171,16 @@ impl State {
                 std::mem::discriminant(&present.spec.mode) == std::mem::discriminant(&spec.mode);
             if !same {
                 let reason = "the mode of a service cannot be changed";
-                return Err(Invalid::new(Field::Mode, "", reason).into());
+                let hint = format!(
+                    "remove it first, which keeps its named volumes: weft service rm {}",
+                    spec.name
+                );
+                return Err(Invalid::new(Field::Mode, "", reason).hint(hint).into());
             }
         }
         self.check_published(own, spec)?;
         self.check_routes(own, spec)?;
+        self.check_fixed_addresses(own, spec)?;
         for usage in &spec.networks {
             self.network(usage.network)
                 .ok_or_else(|| not_found("network", usage.network.short()))?;
@@ -176,6 +192,39 @@ impl State {
             if let Some(external) = taken {
                 let (kind, name) = (external.word().to_owned(), external.name.clone());
                 return Err(Rejected::Exists { kind, name, id: external.id.short() });
+            }
+        }
+        Ok(())
+    }
+
+    fn check_fixed_addresses(
+        &self,
+        own: Option<ServiceId>,
+        spec: &ServiceSpec,
+    ) -> Result<(), Rejected> {
+        for address in &spec.container.addresses {
+            let invalid = |reason: &str, hint| Invalid::new(Field::Ip, address, reason).hint(hint);
+            let mut networks = spec.networks.iter().filter_map(|usage| self.network(usage.network));
+            let network = networks.find(|it| {
+                !self.has_ipam_driver(it.id)
+                    && it.subnets.iter().any(|subnet| subnet.can_request(address))
+            });
+            let network = network.ok_or_else(|| {
+                invalid(
+                    "is no usable address on a network of the service",
+                    "give the network a subnet that contains it",
+                )
+            })?;
+            let mut users = self
+                .services
+                .of(Referent::FixedAddress(*address))
+                .chain(self.services.of(Referent::Address(network.id, *address)));
+            if let Some(other) = users.find(|it| Some(it.id) != own) {
+                return Err(invalid(
+                    &format!("belongs to service {}", other.spec.name),
+                    "choose another one",
+                )
+                .into());
             }
         }
         Ok(())

@@ -69,6 +69,7 @@ pub(super) fn path(field: &Field) -> String {
         F::Route => "spec.routes",
         F::AcmeDirectory => "acme_directory",
         F::AcmeCa => "acme_ca",
+        F::MaxErrorRatio => "spec.max_error_ratio",
         F::TrustedProxy => "trusted_proxies",
         F::PreferNear => "spec.prefer_near",
         F::DownAfter => "spec.down_after",

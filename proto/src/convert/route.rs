@@ -7,6 +7,9 @@ use weft_model::spec::{Field, Invalid, PREFIXES_MAX, Route, RouteTls};
 
 use crate::v1;
 
+/// Number of requests from which a release is judged by its errors.
+pub const JUDGED_FROM: u64 = 20;
+
 pub fn spec(route: &Route) -> v1::RouteSpec {
     v1::RouteSpec {
         name: route.to_string(),

@@ -59,7 +59,8 @@ pub fn secret(state: &State, secret: &Secret) -> v1::Secret {
 
 pub fn references(uses: &[SecretUse], kind: SecretKind) -> Vec<v1::SecretReference> {
     let reference = |usage: &SecretUse| {
-        let SecretUse { kind: _, source, version, target, uid, gid, mode } = usage.clone();
+        let SecretUse { archive: _, kind: _, source, version, target, uid, gid, mode } =
+            usage.clone();
         let id = version.map(|version| version.id.to_string()).unwrap_or_default();
         let content_version = version.map_or(0, |version| version.number);
         v1::SecretReference { source, target, uid, gid, mode: Some(mode), id, content_version }
@@ -83,6 +84,7 @@ pub fn use_of(kind: SecretKind, name: &str, wire: &v1::SecretReference) -> Secre
         kind,
         source: name.to_owned(),
         version: None,
+        archive: false,
         target: if target.is_empty() { name.to_owned() } else { kind.resolve(&target) },
         uid,
         gid,

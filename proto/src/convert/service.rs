@@ -11,8 +11,8 @@ use weft_model::{
     },
 };
 
-pub use super::update::parallelism;
-use super::update::{ROLLBACK, UPDATE, update, update_of, update_status};
+use super::update::{ROLLBACK, UPDATE, ppm, update, update_of, update_status};
+pub use super::update::{parallelism, ratio};
 use super::{container, network, port, schedule, seen, unused_log, value};
 use crate::v1;
 
@@ -41,6 +41,7 @@ pub fn spec(spec: &ServiceSpec) -> v1::ServiceSpec {
         reservations,
         rollback,
         update,
+        max_errors_ppm,
         unused_log,
         host_lines,
         // Credentials are never returned.
@@ -73,6 +74,7 @@ pub fn spec(spec: &ServiceSpec) -> v1::ServiceSpec {
         reservations: self::reservations(*reservations),
         rollback: rollback.as_ref().map(self::update),
         update: Some(self::update(update)),
+        max_error_ratio: max_errors_ppm.map(ratio),
     }
 }
 
@@ -118,6 +120,7 @@ pub fn spec_of<E: From<Invalid>>(
         rollback,
         update,
         host_lines,
+        max_error_ratio,
         // `auth_of` reads these.
         registry_credentials: _,
     } = wire;
@@ -130,6 +133,13 @@ pub fn spec_of<E: From<Invalid>>(
         container.hostname_template = std::mem::take(&mut container.hostname);
     }
     container.host_network = is_on_host(attachments)?;
+    if let Some(given) = &wire.container {
+        let parse = |text: &String| {
+            text.parse().map_err(|_| Invalid::new(Field::Ip, text, "is no IP address"))
+        };
+        container.addresses = given.addresses.iter().map(parse).collect::<Result<_, _>>()?;
+        container.network_of.clone_from(&given.network_of);
+    }
     let mut networks = Vec::new();
     for v1::NetworkAttachmentSpec { network, aliases } in attachments {
         if network != HOST {
@@ -155,6 +165,7 @@ pub fn spec_of<E: From<Invalid>>(
         reservations: reservations_of(reservations.unwrap_or_default()),
         rollback: rollback.map(|wire| update_of(ROLLBACK, Some(&wire))).transpose()?,
         update: update_of(UPDATE, update.as_ref())?,
+        max_errors_ppm: max_error_ratio.map(|it| ppm(Field::MaxErrorRatio, it)).transpose()?,
         force_update: 0,
         unused_log: unused_log::of(wire),
         host_lines: host_lines.clone(),

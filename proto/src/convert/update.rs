@@ -50,7 +50,7 @@ pub(super) fn update(config: &UpdateConfig) -> v1::UpdateConfig {
         order: order.into(),
         failure_action: failure_action.into(),
         monitor: monitor.map(value::duration),
-        max_failure_ratio: f64::from(max_failures_ppm) / f64::from(UpdateConfig::ALL_SLOTS),
+        max_failure_ratio: ratio(max_failures_ppm),
     }
 }
 
@@ -87,9 +87,6 @@ pub(super) fn update_of(
     };
     let delay = value::span(fields.delay, delay.as_ref())?.unwrap_or(default.delay);
     let monitor = value::span(fields.monitor, monitor.as_ref())?;
-    if !(0.0..=1.0).contains(&ratio) {
-        return Err(Invalid::new(fields.max_failure_ratio, ratio, "must be from 0 to 1"));
-    }
     Ok(UpdateConfig {
         parallelism: parallelism(wire),
         delay,
@@ -97,7 +94,7 @@ pub(super) fn update_of(
         failure_action,
         // As in Docker, 0 stands for the default.
         monitor: monitor.filter(|span| !span.is_zero()),
-        max_failures_ppm: (ratio * f64::from(UpdateConfig::ALL_SLOTS)).round() as u32,
+        max_failures_ppm: ppm(fields.max_failure_ratio, ratio)?,
     })
 }
 
@@ -124,5 +121,22 @@ pub(super) fn update_status(status: &UpdateStatus) -> v1::UpdateStatus {
         started_at: Some(value::timestamp(status.started)),
         completed_at: status.completed.map(value::timestamp),
         message: status.message.clone(),
+        pause_after: status.pause_after,
+        awaited_job: status
+            .message
+            .strip_prefix(UpdateStatus::WAITS_FOR)
+            .unwrap_or_default()
+            .to_owned(),
     }
+}
+
+pub fn ratio(ppm: u32) -> f64 {
+    f64::from(ppm) / f64::from(UpdateConfig::ALL_SLOTS)
+}
+
+pub(super) fn ppm(field: Field, ratio: f64) -> Result<u32, Invalid> {
+    if !(0.0..=1.0).contains(&ratio) {
+        return Err(Invalid::new(field, ratio, "must be from 0 to 1"));
+    }
+    Ok((ratio * f64::from(UpdateConfig::ALL_SLOTS)).round() as u32)
 }

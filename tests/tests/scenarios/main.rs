@@ -67,6 +67,7 @@ mod publish;
 mod python;
 mod recovery;
 mod relays;
+mod releases;
 mod removal;
 mod replacing;
 mod restart;

@@ -46,6 +46,7 @@ pub mod helper;
 mod hold;
 mod host_mounts;
 mod id;
+pub mod kept_logs;
 pub mod labels;
 mod layout;
 mod log_driver;

@@ -14,6 +14,7 @@ use tokio::sync::mpsc;
 
 use crate::log_driver::LogDetails;
 use files::Reader;
+pub(crate) use files::numbered;
 use format::{Gap, Piece, Rest};
 use lines::Lines;
 pub use record::{LogRecord, OutputStream};

@@ -3,14 +3,14 @@
 //! which disappears with the container.
 
 use std::fs::{self, File, Permissions};
-use std::io::{self, Write as _};
+use std::io::{self, Read as _, Write as _};
 use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::{PermissionsExt as _, chown, symlink};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use nix::mount::{MsFlags, mount};
 use nix::sys::memfd::{MFdFlags, memfd_create};
-use weft_model::secret::{SecretData, SecretUse};
+use weft_model::secret::{ARCHIVE_ROOT, CONTAINER_BYTES_MAX, SecretData, SecretUse};
 
 use super::Error;
 use super::layout::Layout;
@@ -67,6 +67,10 @@ pub(super) fn provide(uses: &[SecretUse], layout: &Layout) -> Result<(), Error> 
         mount(Some("tmpfs"), &directory, Some("tmpfs"), flags, Some("mode=700"))?;
         for (index, (usage, data)) in uses.iter().zip(&contents).enumerate() {
             let path = source(layout, index);
+            if usage.archive {
+                unpack(data, &path)?;
+                continue;
+            }
             fs::write(&path, data.bytes())?;
             chown(&path, Some(usage.uid), Some(usage.gid))?;
             fs::set_permissions(&path, Permissions::from_mode(usage.mode))?;
@@ -74,4 +78,25 @@ pub(super) fn provide(uses: &[SecretUse], layout: &Layout) -> Result<(), Error> 
         Ok(())
     };
     write().map_err(Error::io("cannot write the secrets to", &directory))
+}
+
+/// Puts the file or directory of an archive at `path`.
+fn unpack(data: &SecretData, path: &Path) -> io::Result<()> {
+    let (mut bytes, directory) = (Vec::new(), path.with_extension("archive"));
+    zstd::Decoder::new(data.bytes())?
+        .take(CONTAINER_BYTES_MAX as u64 + 1)
+        .read_to_end(&mut bytes)?;
+    if bytes.len() > CONTAINER_BYTES_MAX {
+        return Err(io::Error::other(format!(
+            "an archive has more than {CONTAINER_BYTES_MAX} bytes"
+        )));
+    }
+    let mut archive = tar::Archive::new(&bytes[..]);
+    archive.set_preserve_ownerships(true);
+    // Web servers tell versions of a file by its time, which the archive leaves out.
+    archive.set_preserve_mtime(false);
+    archive.unpack(&directory)?;
+    fs::rename(directory.join(ARCHIVE_ROOT), path)?;
+    // The bind mount would follow a link to the host's files.
+    if path.is_symlink() { Err(io::Error::other("an archive is a symbolic link")) } else { Ok(()) }
 }

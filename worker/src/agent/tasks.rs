@@ -56,7 +56,7 @@ pub fn adopted(leftovers: &Leftovers, kept: &Assignments) -> BTreeMap<Holder, Sa
 }
 
 fn sandbox_config(found: &Found, dns: Overrides) -> Option<SandboxConfig> {
-    let config = found.config.as_ref().filter(|config| config.network != NetNamespace::Host)?;
+    let config = found.config.as_ref().filter(|config| config.network == NetNamespace::Own)?;
     let attachments = attachments_label(&config.spec.labels);
     let local = LocalSandbox::new(found.netns()?, found.status.dns_port, attachments);
     Some(SandboxConfig { local, dns })

@@ -110,6 +110,14 @@ impl AgentService for AgentApi {
         }
     }
 
+    async fn kept_logs(
+        &self,
+        request: Request<v1::KeptLogsRequest>,
+    ) -> Reply<v1::KeptLogsResponse> {
+        let state_dir = self.sources.state_dir.clone();
+        blocking(move || logs::kept(&state_dir, request.get_ref())).await.map(Response::new)
+    }
+
     async fn get_container(
         &self,
         request: Request<GetContainerRequest>,

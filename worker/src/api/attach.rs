@@ -5,7 +5,7 @@ use std::{io, pin::Pin, sync::Arc};
 use tokio::sync::mpsc;
 use tokio_stream::{Stream, wrappers::ReceiverStream};
 use tonic::{Status, Streaming};
-use weft_model::ContainerId;
+use weft_model::{ContainerId, TaskId};
 use weft_proto::v1::{
     AttachContainerRequest, AttachContainerResponse,
     attach_container_request::{Request, Start},
@@ -13,10 +13,11 @@ use weft_proto::v1::{
 };
 use weft_worker_runtime::{
     AttachConfig, AttachInput, AttachOutput, AttachRecord, AttachSession, AttachTerminal,
-    OutputStream,
+    OutputStream, Phase, Runtime,
 };
 
 use super::{exec::window, refusal};
+use crate::containers::clients::Clients;
 use crate::local::{Attachment, LocalEngine};
 
 /// Queued responses for a slow caller. Beyond them, the container waits.
@@ -55,9 +56,50 @@ pub(super) fn serve(
     attachment: Attachment,
     requests: Streaming<AttachContainerRequest>,
 ) -> Attached {
+    spawn(move |answers| async move { run(&local, id, attachment, requests, &answers).await })
+}
+
+/// Attaches to the created container of a one-off command, which lets it start.
+pub(super) async fn serve_one_off(
+    runtime: Arc<dyn Runtime>,
+    clients: Clients,
+    task: TaskId,
+    start: &Start,
+    requests: Streaming<AttachContainerRequest>,
+) -> Result<Attached, Status> {
+    let id = weft_worker_runtime::ContainerId::new(task.to_string())
+        .map_err(|error| refusal::status(error.into()))?;
+    let AttachSession { output, stdin, terminal } =
+        runtime.attach(&id, config(start)).await.map_err(refusal::status)?;
+    let presence = clients.enter(task);
+    Ok(spawn(move |answers| async move {
+        let _presence = presence;
+        // If this fails, the caller has disconnected, which ends the session.
+        let _ = answers.send(answer(Response::Attached(true))).await;
+        let whole = async {
+            send_output(output, &answers).await?;
+            answer(Response::ExitCode(runtime.wait(&id).await.map_err(refusal::status)?.code))
+        };
+        // A task that fails before its start has no end of output.
+        let unstarted = async {
+            clients.left(task).await;
+            !runtime.status(&id).await.is_ok_and(|it| matches!(it.phase, Phase::Exited(_)))
+        };
+        tokio::select! {
+            status = feed(|signal| runtime.kill(&id, signal), stdin, terminal, requests) => Err(status),
+            true = unstarted => Err(Status::aborted("the container was not started")),
+            end = whole => end,
+        }
+    }))
+}
+
+fn spawn<F>(session: impl FnOnce(Answers) -> F) -> Attached
+where
+    F: Future<Output = Result<AttachContainerResponse, Status>> + Send + 'static,
+{
     let (answers, queue) = mpsc::channel(ANSWER_QUEUE);
+    let work = session(answers.clone());
     tokio::spawn(async move {
-        let work = run(&local, id, attachment, requests, &answers);
         tokio::select! {
             end = work => {
                 // Fails if the caller has disconnected.
@@ -83,7 +125,7 @@ async fn run(
     let started = started.ok_or_else(|| Status::aborted("the container was not started"))?;
     let (session, run) = started.map_err(refusal::status)?;
     let AttachSession { output, stdin, terminal } = session;
-    let feeding = feed(local, id, stdin, terminal, requests);
+    let feeding = feed(|signal| local.kill(id, signal), stdin, terminal, requests);
     // Together: after a slow caller has read all output, a later run may have ended.
     let whole = async { tokio::join!(send_output(output, answers), attachment.ended(run)) };
     let (sent, end) = tokio::select! {
@@ -136,9 +178,8 @@ async fn send_output(mut output: AttachOutput, answers: &Answers) -> Result<(), 
 }
 
 /// Handles the caller's messages until an error. A caller that closes its side still gets output.
-async fn feed(
-    local: &LocalEngine,
-    id: ContainerId,
+async fn feed<F: Future>(
+    kill: impl Fn(i32) -> F,
     mut stdin: Option<AttachInput>,
     terminal: Option<AttachTerminal>,
     mut requests: Streaming<AttachContainerRequest>,
@@ -170,7 +211,7 @@ async fn feed(
             }
             Some(Request::Signal(number)) => match super::exec::signal(number) {
                 // Fails if the container has ended.
-                Ok(signal) => _ = local.kill(id, signal).await,
+                Ok(signal) => _ = kill(signal).await,
                 Err(status) => return status,
             },
             Some(Request::Start(_)) | None => {

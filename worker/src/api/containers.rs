@@ -20,6 +20,7 @@ use super::exec::{self, Answers};
 use super::logs::{self, Records};
 use super::own::{self, Resolver, named};
 use super::{Reply, RetryCache, Sources, attach, internal};
+use crate::containers::clients::Clients;
 use crate::{
     local::CallError, local::live::StopOptions, network::desired::AssignmentIndex, worker::Worker,
 };
@@ -31,16 +32,17 @@ pub struct ContainerApi {
     sources: Sources,
     actions: Actions,
     retries: RetryCache,
+    clients: Clients,
 }
 
 impl ContainerApi {
     pub fn new(worker: &Worker) -> Self {
-        Self::over(worker.into())
+        Self { clients: worker.clients(), ..Self::over(worker.into()) }
     }
 
     pub fn over(sources: Sources) -> Self {
         let (actions, retries) = (Actions::new(sources.clone()), RetryCache::default());
-        Self { actions, retries, sources }
+        Self { actions, retries, sources, clients: Clients::default() }
     }
 }
 
@@ -244,6 +246,12 @@ impl ContainerService for ContainerApi {
     ) -> Reply<Self::AttachStream> {
         let mut requests = request.into_inner();
         let start = attach::first(&mut requests).await?;
+        if let Some(task) = start.container.parse().ok().filter(|it| self.clients.is_invited(*it)) {
+            let (runtime, clients) = (self.sources.runtime.clone(), self.clients.clone());
+            return attach::serve_one_off(runtime, clients, task, &start, requests)
+                .await
+                .map(Response::new);
+        }
         let (local, own) = self.sources.require_own(&start.container).await?;
         let attachment = local.attach(own.id, attach::config(&start)).await.map_err(own::status)?;
         Ok(Response::new(attach::serve(local, own.id, attachment, requests)))

@@ -10,6 +10,7 @@ use weft_proto::{
 };
 use weft_worker_runtime::{
     ContainerId, LogDetails, LogError, LogQuery, LogRecord, LogStream, OutputStream,
+    kept_logs::KeptLogs,
 };
 
 use super::{Sources, refusal};
@@ -34,7 +35,8 @@ pub(super) async fn read(
     query: LogQuery,
     caller: Extensions,
 ) -> Result<Records, Status> {
-    let records = sources.runtime.logs(id, query).await.map_err(refusal::status)?;
+    let kept = |error| KeptLogs::new(&sources.state_dir).read(id, query).ok_or(error);
+    let records = sources.runtime.logs(id, query).await.or_else(kept).map_err(refusal::status)?;
     let records = futures::stream::unfold(records, next);
     Ok(Box::pin(records.map(move |record| record.map(|record| shown_to(&caller, record)))))
 }
@@ -63,4 +65,23 @@ fn to_wire(record: LogRecord, details: LogDetails) -> v1::LogRecord {
         labels: details.labels.into_iter().collect(),
         env: details.env.into_iter().collect(),
     }
+}
+
+pub(super) fn kept(
+    state_dir: &std::path::Path,
+    request: &v1::KeptLogsRequest,
+) -> v1::KeptLogsResponse {
+    let since = request.since.and_then(|time| SystemTime::try_from(time).ok());
+    let mut all = KeptLogs::new(state_dir).list();
+    // The times of files are coarse.
+    all.retain(|it| {
+        request.service_ids.contains(&it.service_id)
+            && Some(it.ends + std::time::Duration::from_secs(1)) >= since
+    });
+    let logs = all.into_iter().map(|it| v1::kept_logs_response::Log {
+        task_id: it.task_id,
+        task_name: it.task_name,
+        begins: Some(it.begins.into()),
+    });
+    v1::KeptLogsResponse { logs: logs.collect() }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::sync::watch;
 use weft_worker_runtime::{Runtime, volumes::Volumes};
 
-use super::{health::HealthRegistry, writers::Writers};
+use super::{clients::Clients, health::HealthRegistry, writers::Writers};
 use crate::{
     cluster::Assigned, host::resolv_conf::HostResolver, images::Images,
     network::drivers::NetworkDrivers, network::reconciler::DataplaneReconciler, plugins::Plugins,
@@ -23,6 +23,7 @@ pub struct Context {
     pub volumes: Volumes,
     pub volume_drivers: VolumeDrivers,
     pub writers: Writers,
+    pub clients: Clients,
     pub plugins: Plugins,
     pub drivers: Arc<NetworkDrivers>,
     pub health: Arc<HealthRegistry>,

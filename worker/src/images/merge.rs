@@ -32,7 +32,12 @@ pub(super) fn merge(
     let mut targets: BTreeSet<_> = spec.mounts.iter().map(|mount| clean(mount.target())).collect();
     for path in merged.volumes.keys() {
         let target = clean(path);
-        if target != "/" && targets.insert(target.clone()) {
+        // A volume would hide the files of an archive.
+        let is_sent = spec
+            .secrets
+            .iter()
+            .any(|it| it.archive && std::path::Path::new(&target).starts_with(it.path()));
+        if target != "/" && !is_sent && targets.insert(target.clone()) {
             out.mounts.push(Mount::Volume {
                 name: String::new(),
                 target,

@@ -35,12 +35,17 @@ struct Need {
 impl Images {
     /// Asks the managers, because the assignments have only the services with a task on this node.
     pub(crate) async fn needs(&self, source: Source) -> Needs {
+        self.ask_for_needs(source, false).await
+    }
+
+    async fn ask_for_needs(&self, source: Source, without_history: bool) -> Needs {
         let (images, cluster, mut needs) = (self.store.images(), self.cluster(), Needs::default());
         if images.is_empty() || (cluster.is_none() && source == Source::Alone) {
             return needs;
         }
         let names = images.iter().flat_map(|image| image.tags.iter().chain(&image.digests));
         let request = v1::PinnedImagesRequest {
+            without_history,
             ids: images.iter().map(|image| image.id.to_string()).collect(),
             base_names: names
                 .filter_map(|it| Some(it.repository.rsplit('/').next()?.into()))
@@ -63,12 +68,12 @@ impl Images {
     }
 
     /// Like [`Self::needs`], for an image that the user names: it may go if a registry or another
-    /// node has it.
+    /// node has it, or if only the history of a stack needs it.
     pub(crate) async fn needs_of_last_copy(&self, id: Digest, source: Source) -> Needs {
         if self.store.image(&id).is_ok_and(|image| !image.digests.is_empty()) {
             return Needs::default();
         }
-        let needs = self.needs(source).await;
+        let needs = self.ask_for_needs(source, true).await;
         let is_shared = needs.by_image.get(&id).is_some_and(|need| need.unpinned.is_empty());
         let Some(cluster) = self.cluster().filter(|_| is_shared && !needs.is_unknown) else {
             return needs;

@@ -10,6 +10,7 @@ use weft_dns::{RemoteNameFilter, Server, Synced, Zones};
 use weft_model::Assignments;
 use weft_overlay::Reconciler;
 use weft_proto::vital;
+use weft_worker_runtime::kept_logs::KeptLogs;
 use weft_worker_runtime::{
     self as runtime, Embedded, EmbeddedConfig, Holders, Phase, Runtime, volumes::Volumes,
 };
@@ -121,6 +122,7 @@ impl Worker {
         let history = worker.history().run(embedded, worker.assigned());
         let running = worker.running.get_mut();
         running.spawn(vital::endless("history", history));
+        running.spawn(vital::endless("logs", KeptLogs::new(state_dir).prune_forever()));
         running.spawn(vital::endless("gateway", gateway));
         running.spawn(vital::endless("images", housekeeping.run()));
         running.spawn(vital::finite("plugins", plugins.run()));
@@ -219,6 +221,7 @@ impl Worker {
             plugins,
             drivers,
             health: Arc::default(),
+            clients: Default::default(),
             assigned: told.clone(),
         });
         let local = own.map(|own| own.into_local(Arc::clone(&context), Arc::clone(&backend)));

@@ -27,11 +27,16 @@ pub(super) fn of<'a>(
 ) -> Duration {
     let Some(spec) = &service.spec else { return NO_PROGRESS };
     let any_is = |state| current.iter().any(|task| state_of(task) == state);
-    if is_job(spec) && any_is(TaskState::Running) {
+    let all = Vec::from_iter(all);
+    let awaits_job = service.update_status.as_ref().is_some_and(|it| !it.awaited_job.is_empty());
+    if awaits_job
+        || (is_job(spec)
+            && all.iter().any(|task| state_of(task) == TaskState::Running && !is_stopping(task)))
+    {
         return UNLIMITED;
     }
     // A stopping task may free what the others wait for.
-    let stopping: Vec<_> = all.filter(|task| is_stopping(task)).collect();
+    let stopping: Vec<_> = all.into_iter().filter(|task| is_stopping(task)).collect();
     if stopping.is_empty() && is_blocked(current) {
         return BLOCKED;
     }

@@ -9,7 +9,7 @@ use weft_docker_types::json::{
     service::{is_job, replicas},
     task::{is_wanted, pull_progress, reason, runs, state, state_of},
 };
-use weft_operations::condition::{end_reason, has_failed, slot, update_text};
+use weft_operations::condition::{end_reason, has_failed, is_canary, slot, update_text};
 use weft_proto::v1::{self, TaskState, watch_response::Object};
 
 use super::{
@@ -233,6 +233,19 @@ impl Tracker {
         self.complete && !self.is_removed && (self.service.is_none() || lacks_tasks())
     }
 
+    /// Returns the task of the current spec that has failed last.
+    pub fn last_failure(&self) -> Option<&v1::Task> {
+        let current =
+            self.tasks.values().filter(|it| it.spec_version == self.service().spec_version);
+        current.filter(|task| has_failed(task)).max_by_key(|task| since(task))
+    }
+
+    /// Returns whether the write has led to an update or rollback in this state.
+    pub fn has_ended_in(&self, state: v1::UpdateState) -> bool {
+        started(self.service()) != self.target.old_update
+            && self.service().update_status.as_ref().is_some_and(|it| it.phase() == state)
+    }
+
     /// Returns whether no task has a node.
     pub fn is_unplaced(&self) -> bool {
         self.wanted().all(|task| task.node_id.is_empty())
@@ -251,7 +264,14 @@ impl Tracker {
         let unseen = self.tasks.values().filter(is_unseen).map(|task| {
             format!("{} may still run: its node {} is down", task.name, task.node_hostname)
         });
-        self.left_out.warning().or(no_node).into_iter().chain(unseen).collect()
+        let name = self.target.name();
+        let canary = self.service().update_status.as_ref().filter(|it| is_canary(it)).map(|it| {
+            format!(
+                "{}; to go on: weft service update {name}; to return: weft service rollback {name}",
+                update_text(it)
+            )
+        });
+        self.left_out.warning().or(no_node).into_iter().chain(unseen).chain(canary).collect()
     }
 
     /// Returns how long to wait without any change.
@@ -281,7 +301,10 @@ impl Tracker {
     /// Tasks of the current spec that should be running.
     fn current(&self) -> impl Iterator<Item = &v1::Task> {
         let version = self.service().spec_version;
-        self.wanted().filter(move |task| task.spec_version == version)
+        // A service that is scaled during a pause gets further tasks of its former spec.
+        let takes_any = self.target.only_adds
+            && self.service().update_status.as_ref().is_some_and(|it| it.state == "paused");
+        self.wanted().filter(move |task| takes_any || task.spec_version == version)
     }
 
     fn wanted(&self) -> impl Iterator<Item = &v1::Task> {
@@ -332,6 +355,7 @@ impl Tracker {
         let status = service.update_status.clone().unwrap_or_default();
         let ours = started(service) != self.target.old_update || self.target.old_update.is_none();
         let updating = match (status.state.as_str(), self.target.goal) {
+            _ if is_canary(&status) && !self.target.only_adds => return Verdict::Converged,
             _ if !ours => false,
             ("paused" | "rollback_paused", _) | ("rollback_completed", Goal::Converge) => {
                 return failed(&update_text(&status), self.ps());
@@ -410,7 +434,30 @@ impl Tracker {
         for task in self.stopping() {
             newest.entry(slot(task)).or_insert(task);
         }
-        newest.into_values().map(|task| self.line(task)).collect()
+        let awaited = self
+            .service()
+            .update_status
+            .iter()
+            .filter(|it| !it.awaited_job.is_empty())
+            .map(|it| it.message.clone());
+        let earlier = self
+            .wanted()
+            .filter(|it| {
+                self.is_job() && runs(it) && it.spec_version != self.service().spec_version
+            })
+            .map(|it| {
+                format!(
+                    "the run before must end; to stop it: weft service update --force {}",
+                    it.service_name
+                )
+            });
+        let waits = awaited.chain(earlier).take(1).map(|reason| Line {
+            name: self.target.name().to_owned(),
+            state: "waiting".to_owned(),
+            step: 0,
+            reason,
+        });
+        newest.into_values().map(|task| self.line(task)).chain(waits).collect()
     }
 
     fn line(&self, task: &v1::Task) -> Line {
@@ -450,6 +497,9 @@ impl Tracker {
             }
         }
         let status = self.service().update_status.as_ref();
+        if let Some(status) = status.filter(|status| !status.awaited_job.is_empty()) {
+            return (status.message.clone(), format!("weft service ps {}", status.awaited_job));
+        }
         if let Some(status) = status.filter(|status| status.state.ends_with("paused")) {
             let name = self.target.name();
             return (

@@ -45,6 +45,7 @@ pub async fn deploy(
     unnamed_volumes::of_specs(client, &request.services, context).await?;
     notices::release(context)?;
     (request.plan, request.request_id) = (flags.plan, request_id());
+    request.pause_after = flags.pause_after.unwrap_or(0);
     leader::check_understands(client, what, "DeployStackRequest", &request).await?;
     request.schema_level = weft_proto::convert::level::LEVEL;
     request.refuse_if_stuck = !flags.wait.detach;
@@ -53,30 +54,21 @@ pub async fn deploy(
         CliError::from(client.refused(deployment.origin(&status).unwrap_or(what), &status))
     };
     let changes = answer.await.map_err(refused)?.changes;
-    if changes.is_empty() {
-        context.line("No changes")?;
-    }
-    let warnings: Vec<_> = changes.iter().flat_map(|it| warnings(it, flags.plan)).collect();
     let pruned =
         changes.iter().filter(|it| matches!(it.action(), StackAction::Remove | StackAction::InUse));
     let pruned = pruned.map(|change| change.id.clone()).collect();
-    let in_use = if flags.plan {
-        changes.iter().try_for_each(|change| print_planned(change, context))?;
-        changes.iter().try_for_each(|change| print_notices(&change.notices, context))?;
-        Vec::new()
-    } else {
-        print_made(changes, context)?
-    };
-    context.out.flush()?;
-    warnings.iter().try_for_each(|warning| warn(warning, context))?;
+    let in_use = print_changes(changes, flags.plan, "file", context)?;
     Ok(Deployed { request, before, pruned, in_use })
 }
 
 /// Returns the changes by hand that a deployment undoes, and why a service would not start.
-fn warnings(change: &v1::StackChange, is_plan: bool) -> Vec<String> {
+fn warnings(change: &v1::StackChange, is_plan: bool, cause: &str) -> Vec<String> {
     let verb = if is_plan { "would undo" } else { "undoes" };
     let undone = change.undone.iter().map(|field| {
-        format!("the file {verb} a change that was made by hand: {}", service_plan::change(field))
+        format!(
+            "the {cause} {verb} a change that was made by hand: {}",
+            service_plan::change(field)
+        )
     });
     let stuck =
         change.stuck.iter().map(|it| format!("would not start: {}; {}", it.reason, it.hint));
@@ -188,4 +180,27 @@ fn print_planned(change: &v1::StackChange, context: &mut Context<'_>) -> Result 
     context.line(&one_line(&format!("{sign} {} {}{note}", change.kind, change.name)))?;
     let mut fields = change.fields.iter().map(service_plan::change);
     fields.try_for_each(|field| context.line(&format!("    {}", one_line(&field))))
+}
+
+/// Prints what the `cause` changes, and returns the objects that are still in use.
+pub(super) fn print_changes(
+    changes: Vec<v1::StackChange>,
+    is_plan: bool,
+    cause: &str,
+    context: &mut Context<'_>,
+) -> Result<Vec<v1::StackChange>> {
+    if changes.is_empty() {
+        context.line("No changes")?;
+    }
+    let warnings: Vec<_> = changes.iter().flat_map(|it| warnings(it, is_plan, cause)).collect();
+    let in_use = if is_plan {
+        changes.iter().try_for_each(|change| print_planned(change, context))?;
+        changes.iter().try_for_each(|change| print_notices(&change.notices, context))?;
+        Vec::new()
+    } else {
+        print_made(changes, context)?
+    };
+    context.out.flush()?;
+    warnings.iter().try_for_each(|warning| warn(warning, context))?;
+    Ok(in_use)
 }

@@ -445,6 +445,9 @@ serve!(ServiceService, fake, {
     fn rebalance(request: RebalanceServiceRequest) -> RebalanceServiceResponse {
         unimplemented()?
     }
+    fn run_command(request: RunCommandRequest) -> RunServiceResponse {
+        unimplemented()?
+    }
     fn remove(request: RemoveServiceRequest) -> RemoveServiceResponse {
         drop(fake.write(&request.request_id)?);
         RemoveServiceResponse::default()

@@ -41,7 +41,9 @@ const OF_DOCKER: (&str, &str) = ("placement.platforms host_lines", "only Docker'
 fn the_sample_sets_every_field() {
     let all = fields(&sample::runs()).into_iter().chain(fields(&sample::services()));
     // `links` is short for `networks.links`; the flags of `weft run` use it.
-    let unset = all.filter(|(path, values)| values.is_empty() && path != "links");
+    // The others exclude the rest of the sample; the scenarios of `compose` set them.
+    let others = ["links", "container.addresses", "container.network_of", "container.one_off"];
+    let unset = all.filter(|(path, values)| values.is_empty() && !others.contains(&&**path));
     let unset = Vec::from_iter(unset.map(|(path, _)| path));
     assert!(
         unset.is_empty(),
@@ -167,7 +169,8 @@ fn dockers_service_keeps_every_field() {
             "container.privileged container.shm_size container.devices container.gpus \
              container.pid_mode container.ipc_mode container.seccomp_profile \
              container.system_paths_unconfined container.cgroup schedule drain_timeout ports.host_ip \
-             ports.local ports.affinity ports.proxy_protocol named_ports prefer_near routes",
+             ports.local ports.affinity ports.proxy_protocol named_ports prefer_near routes \
+             max_error_ratio",
             "Docker's services have no keys for them; an update keeps their values",
         ),
     ];

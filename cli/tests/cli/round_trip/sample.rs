@@ -55,7 +55,7 @@ pub const SERVICE_FLAGS: [&str; 2] = [
     --label=tier=front --replicas=3 --network=back,alias=www --endpoint-mode=dnsrr
     --publish=published=8080,target=80,host_ip=127.0.0.1,mode=host,local=true,affinity=client,name=http
     --publish=published=8081,target=81,proxy-protocol=v2 --drain-timeout=7s
-    --named-port=peer=53/udp,all --prefer-near=node.labels.zone
+    --named-port=peer=53/udp,all --prefer-near=node.labels.zone --max-error-ratio=0.25
     --restart-condition=on-failure --restart-delay=1s --restart-max-attempts=3 --restart-window=2m
     --constraint=node.role==worker --placement-pref=spread=node.labels.zone
     --replicas-max-per-node=2 --reserve-memory=16m --reserve-cpu=0.25
@@ -125,6 +125,7 @@ services:
     x-weft-drain-timeout: 7s
     x-weft-named-ports: {peer: '53/udp,all'}
     x-weft-prefer-near: node.labels.zone
+    x-weft-max-error-ratio: 0.25
     x-weft-routes:
       - {name: a.example.com/api, port: 80, certificate: key, allow: 192.0.2.0/24, basic-auth: key}
       - {name: b.example.com, port: 81, tls: false, redirect: a.example.com}
@@ -225,6 +226,10 @@ pub fn containers() -> [ContainerSpec; 2] {
         // The API has these as values of `hostname` and `networks`.
         hostname_template: String::new(),
         host_network: false,
+        // These exclude the replicas and networks of the sample.
+        addresses: Vec::new(),
+        network_of: String::new(),
+        one_off: None,
     };
     let second = ContainerSpec {
         init_declined: true,
@@ -244,7 +249,16 @@ fn health() -> Health {
 
 fn file(kind: SecretKind, source: &str, target: &str, [uid, gid, mode]: [u32; 3]) -> SecretUse {
     let version = Some(SecretVersion { id: SecretId::from_bytes([1; 32]), number: 2 });
-    SecretUse { kind, source: source.into(), version, target: target.into(), uid, gid, mode }
+    SecretUse {
+        kind,
+        source: source.into(),
+        version,
+        target: target.into(),
+        uid,
+        gid,
+        mode,
+        archive: false,
+    }
 }
 
 fn mounts() -> Vec<Mount> {
@@ -356,6 +370,7 @@ pub fn services() -> [v1::ServiceSpec; 2] {
             all_tasks: true,
         }],
         prefer_near: "node.labels.zone".into(),
+        max_error_ratio: Some(0.25),
         restart: Some(v1::RestartPolicy {
             condition: v1::RestartCondition::OnFailure.into(),
             delay: seconds(1),

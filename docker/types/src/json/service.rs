@@ -123,7 +123,15 @@ impl Service {
 
 impl UpdateStatus {
     fn new(status: v1::UpdateStatus) -> Self {
-        let v1::UpdateStatus { state, started_at, completed_at, message, phase: _ } = status;
+        let v1::UpdateStatus {
+            state,
+            started_at,
+            completed_at,
+            message,
+            phase: _,
+            pause_after: _,
+            awaited_job: _,
+        } = status;
         let [started_at, completed_at] = [started_at, completed_at].map(|at| rfc3339(at.as_ref()));
         Self { state, started_at, completed_at, message }
     }

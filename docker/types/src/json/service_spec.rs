@@ -22,6 +22,7 @@ objects! {
         "TaskTemplate" template: TaskSpec,
         "Mode" mode: ServiceMode,
         "Schedule" schedule: Option<Schedule> [omitempty unsupported],
+        "MaxErrorRatio" max_error_ratio: Option<f64> [omitempty unsupported],
         "EndpointSpec" endpoint: EndpointSpec,
         "UpdateConfig" update: Option<UpdateConfig> [omitempty],
         "RollbackConfig" rollback: Option<UpdateConfig> [omitempty],
@@ -89,6 +90,7 @@ impl ServiceSpec {
             prefer_near: _,
             // `weft route inspect` shows these.
             routes: _,
+            max_error_ratio,
             // These come in a header, and are never shown.
             registry_credentials: _,
         } = spec;
@@ -98,6 +100,7 @@ impl ServiceSpec {
             template: TaskSpec::new(spec, view),
             mode: ServiceMode::new(mode.and_then(|mode| mode.mode)),
             schedule: schedule.clone().and_then(|it| view.own(Schedule::new(it))),
+            max_error_ratio: max_error_ratio.and_then(|it| view.own(it)),
             endpoint: EndpointSpec::new(spec, view),
             update: update.map(UpdateConfig::new),
             rollback: rollback.map(UpdateConfig::new),
@@ -118,6 +121,7 @@ impl ServiceSpec {
             rollback,
             networks,
             schedule: _,
+            max_error_ratio: _,
         } = self;
         if !name.is_empty() {
             spec.name = name;

@@ -72,6 +72,12 @@ pub fn mount(text: &str) -> Result<v1::Mount, ValueError> {
                 mount.volume_scope = scope(value)?;
                 of_volume = Some(key.to_owned());
             }
+            "shared" => {
+                mount
+                    .volume_labels
+                    .insert(weft_model::spec::SHARED_LABEL.into(), boolean(value)?.to_string());
+                of_volume = Some(key.to_owned());
+            }
             "bind-propagation" => mount.propagation = value.into(),
             "consistency" => {}
             other => return Err(ValueError::Unsupported(shown(other))),

@@ -130,7 +130,7 @@ pub(super) fn try_out(
         let is_homeless =
             |state| matches!(volumes::home(state, service, task.slot), Home::Nowhere { .. });
         let is_up_to_node = task.status.state == TaskState::Pending
-            && start_order::obstacle(next, service).is_none()
+            && start_order::obstacle(next, service, task).is_none()
             && !(is_homeless(next) && is_homeless(state));
         let reason = format!("{} would stay pending on {host}: {}", task.name(), stuck.reason);
         is_up_to_node.then(|| Obstacle::new(reason, &stuck.hint))

@@ -211,8 +211,16 @@ fn a_secret_reaches_only_starting_tasks_and_keeps_only_versions_in_use() {
     let spec = SecretSpec { kind, name: name.clone(), labels: [].into(), template: false };
     world.apply(Command::CreateSecret { id: SECRET, spec, data: vec![1].into() });
     let version = Some(world.state.secret(SECRET).unwrap().newest());
-    let usage =
-        SecretUse { kind, source: name.clone(), version, target: name, uid: 0, gid: 0, mode: 0 };
+    let usage = SecretUse {
+        kind,
+        source: name.clone(),
+        version,
+        target: name,
+        uid: 0,
+        gid: 0,
+        mode: 0,
+        archive: false,
+    };
     world.web(1, |spec| spec.container.secrets.push(usage));
     let told = |world: &World| {
         [1, 2].map(|number| {

@@ -194,8 +194,16 @@ fn a_run_takes_the_newest_secrets() {
     let spec = SecretSpec { kind, name: name.clone(), labels: [].into(), template: false };
     world.apply(Command::CreateSecret { id, spec, data: vec![1].into() });
     let version = Some(world.state.secret(id).unwrap().newest());
-    let usage =
-        SecretUse { kind, source: name.clone(), version, target: name, uid: 0, gid: 0, mode: 0 };
+    let usage = SecretUse {
+        kind,
+        source: name.clone(),
+        version,
+        target: name,
+        uid: 0,
+        gid: 0,
+        mode: 0,
+        archive: false,
+    };
     world.update(|spec| spec.container.secrets.push(usage));
     let (data, labels) = (Some(vec![2].into()), [].into());
     world.apply(Command::UpdateSecret { id, expect: None, labels, data, services: vec![] });

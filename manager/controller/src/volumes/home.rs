@@ -136,6 +136,7 @@ fn on_member(state: &State, volume: &str, node: NodeId, hostname: &str) -> Home 
 pub fn is_exclusive(state: &State, service: &Service, slot: Slot) -> bool {
     uses(state, service, &service.spec.container, slot).iter().any(|usage| {
         usage.writes
+            && !usage.is_shared
             && (state.binding(&usage.name).is_some() || needs_binding(state, service, usage))
     })
 }

@@ -42,7 +42,7 @@ pub fn of_service(state: &State, service: &Service) -> Vec<String> {
         let name = &service.spec.name;
         notices.push(format!(
             "service {name} is updated stop-first, not start-first: two tasks would write the \
-             same volume"
+             same volume; if they may, mark it as shared"
         ));
     }
     notices.extend(mounts.iter().filter_map(|mount| ignored_options(state, service, mount)));

@@ -1,7 +1,12 @@
 //! Services that mount the same name. They share one volume if their constraints let them meet on a
 //! node; otherwise each has its own, as the members of a replicated database do.
 
-use weft_model::{NodeId, Service, State, Task, object::VolumeBinding};
+use std::collections::BTreeSet;
+
+use weft_model::{
+    NodeId, Service, State, Task,
+    object::{Slot, VolumeBinding},
+};
 
 use super::{all_uses, candidates, copies, has_started, needs_binding, used_on, uses};
 use crate::constraints::allows;
@@ -104,4 +109,26 @@ pub(crate) fn followers(state: &State, service: &Service, task: &Task) -> Vec<Se
     all.retain(|usage| needs_binding(state, service, usage));
     let users = all.iter().flat_map(|usage| constrained_users(state, &usage.name));
     users.filter(|it| it.id != service.id && !is_apart(state, service, it)).cloned().collect()
+}
+
+/// Returns the node with a volume of a service that must meet this one, through a chain of common
+/// volumes or network namespaces. If a mounts x and b mounts y, c could not mount both otherwise.
+pub(crate) fn companions_node(state: &State, service: &Service) -> Option<NodeId> {
+    let (mut open, mut seen) = (vec![service], BTreeSet::from([service.id]));
+    while let Some(member) = open.pop() {
+        let mut all = uses(state, member, &member.spec.container, Slot::Replica(1));
+        // Volumes for each slot are meant to be spread.
+        all.retain(|it| it.is_shared || member.spec.mode.replicas() == Some(1));
+        if let Some(binding) = all.iter().find_map(|usage| state.binding(&usage.name)) {
+            return Some(binding.node);
+        }
+        let users = all.iter().flat_map(|usage| candidates(state, &usage.name).map(|it| it.id));
+        let sidecars = state
+            .services_with_affinity()
+            .filter(|it| it.spec.container.network_of == member.spec.name);
+        let owner = state.service_named(&member.spec.container.network_of);
+        let new = users.chain(sidecars.chain(owner).map(|it| it.id)).filter(|id| seen.insert(*id));
+        open.extend(new.filter_map(|id| Some(&**state.service(id)?)));
+    }
+    None
 }

@@ -2,13 +2,12 @@
 
 use std::{
     error::Error as _,
-    sync::Arc,
     time::{Duration, SystemTime},
 };
 
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
-use weft_model::{Node, State, Task, TaskState};
+use weft_model::{Node, NodeId, State, Task, TaskId, TaskState};
 use weft_proto::v1::{
     AgentLogsRequest, LogRecord, LogStream, ServiceLogsResponse,
     agent_service_client::AgentServiceClient,
@@ -20,9 +19,24 @@ use crate::{manager::Manager, shared::Reserved};
 /// Pause before a follower asks a node again.
 const RETRY: Duration = Duration::from_secs(1);
 
+/// A task, which the managers may have forgotten.
+#[derive(Clone)]
+pub(super) struct Source {
+    pub id: TaskId,
+    pub name: String,
+    pub node: Option<NodeId>,
+    pub state: TaskState,
+}
+
+impl Source {
+    pub(super) fn of(task: &Task) -> Self {
+        Self { id: task.id, name: task.name(), node: task.node, state: task.status.state }
+    }
+}
+
 pub(super) struct TaskLog<'a> {
     manager: &'a Manager,
-    task: Arc<Task>,
+    task: Source,
     /// Asks for the lines that the caller does not have yet.
     question: AgentLogsRequest,
     /// Why the node cannot be asked at present. The caller was told.
@@ -33,7 +47,7 @@ pub(super) struct TaskLog<'a> {
 impl<'a> TaskLog<'a> {
     pub(super) fn new(
         manager: &'a Manager,
-        task: Arc<Task>,
+        task: Source,
         question: AgentLogsRequest,
         sender: &'a Sender,
     ) -> Self {
@@ -44,7 +58,7 @@ impl<'a> TaskLog<'a> {
     /// Sends the task's lines. A follower waits for the container, and for a node that is away.
     pub(super) async fn run(mut self) -> Result<(), Status> {
         loop {
-            let (id, before, follow) = (self.task.id, self.task.status.state, self.question.follow);
+            let (id, before, follow) = (self.task.id, self.task.state, self.question.follow);
             let node = self.task.node.and_then(|node| self.manager.view().node(node).cloned());
             let result = match &node {
                 Some(node) if before != TaskState::Rejected => self.read(node).await,
@@ -79,7 +93,7 @@ impl<'a> TaskLog<'a> {
                 }
             }
             match self.manager.view().task(id) {
-                Some(task) => self.task = Arc::clone(task),
+                Some(task) => self.task = Source::of(task),
                 None => return self.interrupted.map_or(Ok(()), Err),
             }
         }
@@ -132,7 +146,7 @@ impl<'a> TaskLog<'a> {
     }
 
     fn named(&self, node: &Node, status: &Status) -> Status {
-        let (task, node) = (self.task.name(), &node.description.hostname);
+        let (task, node) = (&self.task.name, &node.description.hostname);
         Status::new(status.code(), format!("{task} on node {node}: {}", status.message()))
     }
 
@@ -149,7 +163,7 @@ impl<'a> TaskLog<'a> {
     async fn send(&self, node: &Node, record: LogRecord) {
         let line = ServiceLogsResponse {
             task_id: self.task.id.to_string(),
-            task_name: self.task.name(),
+            task_name: self.task.name.clone(),
             node_id: node.id.to_string(),
             node_hostname: node.description.hostname.clone(),
             record: Some(record),

@@ -7,11 +7,12 @@ use std::{
 
 use tonic::{Code, Status};
 use weft_manager_controller::{
+    hold,
     ids::IdSource,
     volumes::{notices, writers},
 };
 use weft_model::{
-    Command, Network, Service, State, Time,
+    Command, Network, Service, State, Task, Time,
     command::UpdateKind,
     spec::{NetworkSpec, PoolSpec, PublishMode, Reservations},
     stack,
@@ -46,8 +47,12 @@ impl Draft {
         allocated: &Allocated,
     ) -> Result<(), Status> {
         let names = names(request)?;
+        let one_offs = self.state.services().filter(|it| it.spec.container.one_off.is_some());
+        let one_offs = Vec::from_iter(one_offs.map(|it| it.id.to_string()));
         let obsolete = |object: &v1::StackChange| {
-            !request.prune.is_empty() && !names.contains(&key(&object.kind, &object.name))
+            !request.prune.is_empty()
+                && !one_offs.contains(&object.id)
+                && !names.contains(&key(&object.kind, &object.name))
         };
         // A renamed service needs the ports of its predecessor.
         self.remove(&request.prune, |object| object.kind == "service" && obsolete(object))?;
@@ -63,6 +68,7 @@ impl Draft {
         let before = self.state.clone();
         let (specs, mut adapted) = older::adapt(&before, request);
         self.services(&specs, ids)?;
+        self.stage(&before, request)?;
         self.refuse_second_writer(&before, &names)?;
         let mut terms = route_certificates::terms(&before);
         let mut firewalls = routes::firewalls(&before);
@@ -97,6 +103,31 @@ impl Draft {
         self.remove(&request.prune, obsolete)?;
         if request.refuse_if_stuck && !request.plan {
             self.refuse_if_stuck(&before)?;
+        }
+        Ok(())
+    }
+
+    /// Limits the updates to their canaries, and runs failed jobs again if others wait for them.
+    fn stage(&mut self, before: &State, request: &v1::DeployStackRequest) -> Result<(), Status> {
+        let state = self.state.clone();
+        for service in request.services.iter().filter_map(|it| state.service_named(&it.name)) {
+            let is_changed = before.service(service.id) != Some(service);
+            if let Some(pause) =
+                services::pause_after(service, request.pause_after).filter(|_| is_changed)
+            {
+                self.apply_silently(pause)?;
+            }
+            if service.spec.mode.is_job()
+                && hold::failure(&state, service).is_some()
+                && hold::is_awaited(&state, service)
+                && state.supports(Task::HANDOVER_LEVEL)
+            {
+                let note = "runs again after its failure".to_owned();
+                self.apply(
+                    Command::RunJob { id: service.id, due: None },
+                    v1::StackChange { note, ..change(Update, "service", &service.spec.name) },
+                )?;
+            }
         }
         Ok(())
     }
@@ -222,7 +253,13 @@ impl Draft {
 
     fn services(&mut self, all: &[v1::ServiceSpec], ids: &mut dyn IdSource) -> Result<(), Status> {
         let mut all: Vec<_> = all.iter().collect();
-        all.sort_by_key(|wire| wire.ports.iter().any(|port| port.published_port == 0));
+        // Given addresses and ports come before those that are chosen.
+        all.sort_by_key(|wire| {
+            (
+                wire.container.iter().all(|it| it.addresses.is_empty()),
+                wire.ports.iter().any(|port| port.published_port == 0),
+            )
+        });
         // A service gets a second try, because a later one may give up the port that it needs.
         all.retain(|wire| self.service(wire, ids).is_err());
         all.iter()
@@ -318,11 +355,11 @@ fn names(request: &v1::DeployStackRequest) -> Result<BTreeSet<String>, Status> {
 }
 
 /// Puts the object in front of the message of an error.
-fn about(kind: &str, name: &str) -> impl Fn(Status) -> Status {
+pub(super) fn about(kind: &str, name: &str) -> impl Fn(Status) -> Status {
     move |status| convert::details::with_subject(&status, format!("{kind} {name:.100}"))
 }
 
-fn check_owner(
+pub(super) fn check_owner(
     present: &BTreeMap<String, String>,
     wanted: &BTreeMap<String, String>,
     hint: &str,

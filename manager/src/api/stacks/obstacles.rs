@@ -44,7 +44,8 @@ fn without_start_order(service: &Service) -> Option<Command> {
 }
 
 fn obstacle(state: &State, service: &Service) -> Option<v1::Stuck> {
-    if service.is_between_runs() {
+    // No task starts in a plan, so none has a network to share.
+    if service.is_between_runs() || !service.spec.container.network_of.is_empty() {
         return None;
     }
     if service.spec.mode.replicas().is_none() && state.tasks_of(service.id).next().is_none() {

@@ -79,6 +79,10 @@ const STACKS: Lines = &[
     (2, "edit release $part {stop|start}-first; $deploy"),
     (1, "weft stack rm {--detach||} shop; $deploy"),
     (1, "weft stack deploy $wait -c stack.yml shop"),
+    (
+        2,
+        "edit {release $part stop-first|rename $part}; $deploy; weft stack rollback $wait shop {||1}",
+    ),
 ];
 
 const SERVICES: Lines = &[
@@ -94,6 +98,8 @@ const SERVICES: Lines = &[
         "weft service update $wait --env-add BROKEN=1 --update-failure-action {pause|rollback} $ledger",
     ),
     (2, "weft service rollback $wait $service"),
+    (1, "weft service update $wait --force --pause-after 1 $service"),
+    (1, "weft service run --entrypoint true $service"),
     (1, "weft service rebalance $wait $service"),
     (1, "edit add job; $deploy; weft service run $wait @job"),
     (
@@ -146,7 +152,7 @@ const CLUSTER: Lines = &[
     (1, "weft cluster join-token {--rotate|--uses 1} {worker|manager}"),
     (
         2,
-        "weft cluster update {--task-history-limit {0|1|5}|--cert-expiry 240h|--encrypt-overlays={true|false}|--autolock=false}",
+        "weft cluster update {--task-history-limit {0|1|5}|--cert-expiry 240h|--wireguard-port {51820|52820}|--encrypt-overlays={true|false}|--autolock=false}",
     ),
     // A fault could swallow the only copy of the new key.
     (1, "settle; weft cluster update --autolock{|; weft cluster unlock-key --rotate}; settle"),

@@ -16,6 +16,7 @@ use tokio::sync::broadcast;
 use weft_model::secret::SecretData;
 
 use super::{Embedded, copy, events, saved_exit};
+use crate::kept_logs::KeptLogs;
 use crate::{
     AttachConfig, AttachSession, ContainerConfig, ContainerId, Created, DnsSockets, Ended, Error,
     EtcFile, ExecConfig, ExecSession, Exit, Found, HostPort, LogQuery, LogStream, NetNamespace,
@@ -253,6 +254,11 @@ impl Runtime for Embedded {
         let _guard = self.lock_changes(id).await;
         let layout = self.layout(id);
         let task = StoredContainer::load(&layout)?.filter(|kept| events::is_task(&kept.config));
+        if let Some(kept) = &task
+            && let Err(error) = KeptLogs::new(layout.node_state()).keep(&layout, &kept.config)
+        {
+            tracing::warn!(%id, %error, "failed to keep the output of a task");
+        }
         self.remove_locked(id).await?;
         if let Some(kept) = task {
             events::publish(&kept.config, "destroy", &[]);

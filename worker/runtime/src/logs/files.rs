@@ -134,7 +134,7 @@ fn files(path: &Path) -> impl Iterator<Item = File> {
     numbers.filter_map(move |n| File::open(numbered(path, n)).ok())
 }
 
-pub(super) fn numbered(path: &Path, n: usize) -> PathBuf {
+pub(crate) fn numbered(path: &Path, n: usize) -> PathBuf {
     if n == 0 {
         return path.to_owned();
     }

@@ -1,6 +1,6 @@
 //! A task as the owner of its container: it runs once, and reports each step to the managers.
 
-use std::{path::PathBuf, pin::pin, sync::Arc};
+use std::{path::PathBuf, pin::pin, sync::Arc, time::Duration};
 
 use tokio::sync::watch;
 use weft_model::{
@@ -9,7 +9,7 @@ use weft_model::{
     object::{HealthState, Holder},
     spec::ContainerSpec,
 };
-use weft_worker_runtime::{Exit, Found, Image, Phase, chain, volumes};
+use weft_worker_runtime::{Exit, Found, Image, NetNamespace, Phase, chain, volumes};
 
 use super::{make, outcome::TaskOutcome, secrets, traffic, unhealthy};
 use crate::containers::driver::{Abort, ContainerDriver, Launch, Owner, RETRY, Verdict};
@@ -21,6 +21,10 @@ use crate::{
     containers::health::Health,
     network::reconciler::SandboxConfig,
 };
+
+/// Time for the client of a one-off command to attach.
+const CLIENT_WITHIN: Duration = Duration::from_secs(30);
+const NO_CLIENT: &str = "the client of the command has gone";
 
 type Wanted = watch::Receiver<Option<Arc<Task>>>;
 
@@ -49,6 +53,7 @@ pub(super) async fn run(
                 prepared: None,
                 running: task_report(id, TaskState::Running, "started"),
                 is_reported: false,
+                needs_client: false,
                 stopped: None,
             };
             let mut end = owner.run(found).await;
@@ -81,6 +86,8 @@ struct TaskOwner<'a> {
     /// Sent after the first successful health check.
     running: TaskReport,
     is_reported: bool,
+    /// Whether the loss of a one-off command's client is yet to be noticed.
+    needs_client: bool,
     /// Result of a task that did not end by itself.
     stopped: Option<TaskOutcome>,
 }
@@ -126,6 +133,32 @@ impl TaskOwner<'_> {
                 TaskOutcome { exit_code, ..TaskOutcome::failed(message) }
             }
         }
+    }
+
+    async fn await_client(&mut self) -> Result<(), Abort> {
+        let (clients, id) = (&self.driver.context.clients, self.task.id);
+        let is_dropped = |task: &Option<Arc<Task>>| task.as_ref().is_none_or(|it| !it.is_live());
+        tokio::select! {
+            _ = tokio::time::timeout(CLIENT_WITHIN, clients.invite(id)) => {}
+            _ = self.wanted.wait_for(is_dropped) => return Err(Abort::Cancelled),
+        }
+        self.needs_client = true;
+        if clients.is_present(id) { Ok(()) } else { Err(Abort::failed(NO_CLIENT)) }
+    }
+
+    /// Returns the network namespace of the task that this one shares it with.
+    async fn shared_namespace(&self) -> Result<NetNamespace, Abort> {
+        let (context, service) = (&self.driver.context, &self.task.container.network_of);
+        let assigned = context.assigned.borrow().1.clone();
+        let tasks = AssignmentIndex::new(&assigned).tasks.into_values();
+        let owners = tasks.filter(|it| {
+            it.service_name == *service && it.is_live() && it.status.state >= TaskState::Starting
+        });
+        let owner = owners.min_by_key(|it| it.meta.created).map(|it| make::container_id(it.id));
+        let found =
+            context.runtime.list().await?.into_iter().find(|it| Some(&it.id) == owner.as_ref());
+        let netns = found.and_then(|it| it.netns()).map(NetNamespace::Join);
+        netns.ok_or_else(|| Abort::failed(format!("service {service} does not run on this node")))
     }
 
     /// Merges the spec with its image, which is pulled if it is missing.
@@ -200,6 +233,7 @@ impl TaskOwner<'_> {
     /// Reports the container's end, releases its networks, and reports the release.
     async fn end(mut self, end: TaskOutcome) {
         let context = &self.driver.context;
+        context.clients.forget(self.task.id);
         // The last checks tell why it was stopped.
         if !end.unhealthy {
             context.health.forget(self.task.id);
@@ -248,12 +282,18 @@ impl Owner for TaskOwner<'_> {
         })?;
         let claimed = context.volumes.claim_all(&task.container.mounts, &assigned).await;
         claimed.map_err(|error| Abort::failed(chain(&error)))?;
-        let config = make::config(task, image, &endpoints, &assigned, &context.host.now());
+        let mut config = make::config(task, image, &endpoints, &assigned, &context.host.now());
+        if !task.container.network_of.is_empty() {
+            config.network = self.shared_namespace().await?;
+        }
         Ok(Launch { config: Some(config), secrets })
     }
 
     async fn created(&mut self) -> Result<(), Abort> {
         self.prepared = None;
+        if self.task.container.one_off.is_some() {
+            self.await_client().await?;
+        }
         if self.is(|task| task.held) {
             self.waits("waits for the previous task to end");
         }
@@ -274,7 +314,8 @@ impl Owner for TaskOwner<'_> {
     fn sandbox(&self, netns: PathBuf, dns_port: Option<u16>) -> Option<SandboxConfig> {
         let local = LocalSandbox::new(netns, dns_port, self.task.attachments.clone());
         let dns = make::overrides(&self.task);
-        (!self.task.container.host_network).then_some(SandboxConfig { local, dns })
+        (!self.task.container.host_network && self.task.container.network_of.is_empty())
+            .then_some(SandboxConfig { local, dns })
     }
 
     fn is_wanted(&mut self) -> bool {
@@ -283,8 +324,11 @@ impl Owner for TaskOwner<'_> {
     }
 
     async fn changed(&mut self) {
-        if self.wanted.changed().await.is_err() {
-            std::future::pending::<()>().await;
+        let (clients, id) = (&self.driver.context.clients, self.task.id);
+        tokio::select! {
+            Ok(()) = self.wanted.changed() => {}
+            () = clients.left(id), if self.needs_client => self.needs_client = false,
+            else => std::future::pending().await,
         }
     }
 
@@ -311,6 +355,11 @@ impl Owner for TaskOwner<'_> {
                 traffic::drain(&*context.runtime, &mut self.wanted, pid).await;
                 weft_worker_runtime::failpoint::hold("task.stop").await;
                 TaskOutcome::shutdown()
+            }
+            _ if self.task.container.one_off.is_some()
+                && !context.clients.is_present(self.task.id) =>
+            {
+                TaskOutcome::failed(NO_CLIENT)
             }
             Some(Health { state: HealthState::Unhealthy, probes, .. }) => {
                 if self.is_reported {

@@ -70,6 +70,9 @@ pub fn settings(spec: v1::ContainerSpec, run: Option<&v1::RunSpec>) -> (Config, 
         apparmor_profile,
         // `inspect` shows it as false, like no choice.
         init_declined: _,
+        addresses: _,
+        network_of: _,
+        one_off: _,
         // The node chooses it.
         image_id: _,
         // Only services have these.

@@ -1,0 +1,107 @@
+//! `weft service run SERVICE -- COMMAND`: creates a job, attaches to its task, and removes it.
+
+use std::time::{Duration, Instant};
+
+use weft_client::{Client, call, pages, request_id};
+use weft_docker_types::{
+    json::task::{pull_progress, state_of},
+    text::escape::what,
+};
+use weft_operations::condition::end_reason;
+use weft_proto::v1::{self, TaskState};
+
+use super::{
+    Context,
+    attached::{self, Streams},
+    exec::exit_with,
+    run_spec,
+};
+use crate::{
+    args::service::OneOffFlags,
+    error::{CliError, Result},
+};
+
+const POLL: Duration = Duration::from_millis(100);
+/// Time for which a task may find no node.
+const PLACED_WITHIN: Duration = Duration::from_secs(5);
+/// Time from the end of a pull until the container accepts its client.
+const READY_WITHIN: Duration = Duration::from_secs(60);
+
+pub(super) async fn run(
+    client: &Client,
+    mut request: v1::RunCommandRequest,
+    flags: &OneOffFlags,
+    context: &mut Context<'_>,
+) -> Result {
+    let what = what("service run", &request.service);
+    let streams =
+        Streams { stdin: request.stdin, tty: request.tty, signals: true, keys: Default::default() };
+    let whole = async {
+        if request.tty && request.stdin {
+            attached::needs_terminal(&what)?;
+        }
+        if let Some(line) = &flags.entrypoint {
+            request.entrypoint = shlex::split(line)
+                .ok_or_else(|| CliError::usage("--entrypoint", "missing closing quote"))?;
+            // One empty word stands for no entrypoint.
+            request.entrypoint.resize(request.entrypoint.len().max(1), String::new());
+        }
+        request.env = run_spec::environment(&[], &flags.env)?;
+        request.env.retain(|entry| entry.contains('='));
+        request.user = flags.user.clone().unwrap_or_default();
+        request.workdir = flags.workdir.clone().unwrap_or_default();
+        request.request_id = request_id();
+        let job =
+            call!(client, &what, services.run_command(request))?.service.unwrap_or_default().id;
+        let code = attend(client, &what, &job, streams, context).await;
+        // If this fails, the leader removes the job a little later.
+        let _ = client
+            .services()
+            .remove(v1::RemoveServiceRequest { service: job, request_id: request_id() })
+            .await;
+        code
+    };
+    exit_with(whole.await, context)
+}
+
+async fn attend(
+    client: &Client,
+    what: &str,
+    job: &str,
+    streams: Streams,
+    context: &mut Context<'_>,
+) -> Result<u8> {
+    let (mut since, mut broken) = (Instant::now(), None);
+    loop {
+        let request = v1::ListTasksRequest { service: job.to_owned(), ..Default::default() };
+        let mut tasks: Vec<v1::Task> = pages!(client, what, tasks, request)?;
+        let task = tasks.pop().unwrap_or_default();
+        if state_of(&task) > TaskState::Running {
+            return Err(CliError::refused(what, end_reason(&task)));
+        }
+        let stuck =
+            task.stuck.clone().map(|it| CliError::refused(what, it.reason).or_hint(it.hint));
+        if since.elapsed() > PLACED_WITHIN
+            && let Some(error) = broken.take().or(stuck)
+        {
+            return Err(error);
+        }
+        if pull_progress(&task).is_some() {
+            since = Instant::now();
+        }
+        if broken.is_none() && !task.node_id.is_empty() {
+            match attached::open(&client.on_node(&task.node_id), &task.id, streams.clone()).await {
+                Ok(session) => match session.forward("service run", context).await {
+                    Ok(end) => return Ok(end.code()),
+                    Err(error) if error.is_closed_output() => return Err(error),
+                    // The task's report may soon tell why.
+                    Err(error) => (since, broken) = (Instant::now(), Some(error)),
+                },
+                Err(error) if since.elapsed() > READY_WITHIN => return Err(error),
+                // The node has not created the container yet.
+                Err(_) => {}
+            }
+        }
+        tokio::time::sleep(POLL).await;
+    }
+}

@@ -1,0 +1,116 @@
+//! `weft stack history` and `weft stack rollback`.
+
+use std::collections::BTreeSet;
+
+use weft_client::{Client, call, request_id};
+use weft_docker_types::{
+    filter::Filters,
+    json::SHORT_ID,
+    row::{Columns, Row},
+    text::{escape::what, time},
+};
+use weft_proto::v1;
+
+use super::{deploy::print_changes, services_of};
+use crate::{
+    args::stack::{StackListArgs, StackRollbackArgs},
+    commands::{
+        Context,
+        converge::{self, Goal, Target},
+        notices::print_notices,
+        style, unnamed_volumes,
+    },
+    error::Result,
+    output::list,
+};
+
+const COLUMNS: Columns = Columns {
+    shown: &[
+        ("Release", "RELEASE"),
+        ("Time", "TIME"),
+        ("State", "STATE"),
+        ("Changed", "CHANGED"),
+        ("Images", "IMAGES"),
+    ],
+    more: &[("Restores", "RESTORES")],
+    id: "Release",
+};
+
+pub(super) async fn list(
+    client: &Client,
+    args: &StackListArgs,
+    context: &mut Context<'_>,
+) -> Result {
+    let filters = Filters::new(&args.list.filters, &["state"])?;
+    let request = v1::StackHistoryRequest { stack: args.stack.clone() };
+    let mut all = call!(client, "stack history", stacks.history(request))?.releases;
+    all.retain(|release| filters.word("state", &release.state));
+    let rows = Vec::from_iter(all.iter().map(|release| row(release, args)));
+    list::print(COLUMNS, &rows, style(&args.list), context.out)
+}
+
+fn row(release: &v1::StackRelease, args: &StackListArgs) -> Row {
+    let joined = |texts: BTreeSet<String>| Vec::from_iter(texts).join(",");
+    let prefix = format!("{}_", args.stack);
+    let changed =
+        release.changed.iter().map(|name| name.strip_prefix(&prefix).unwrap_or(name).to_owned());
+    let restores = Some(release.restores).filter(|number| *number > 0);
+    let mut row = Row::new([
+        ("Release", release.number.to_string()),
+        ("Time", time::rfc3339(release.time.as_ref())),
+        ("State", release.state.clone()),
+        ("Changed", joined(changed.collect())),
+        ("Images", joined(release.images.values().cloned().collect())),
+        ("Restores", restores.map(|it| it.to_string()).unwrap_or_default()),
+    ]);
+    let short = |image: &String| match image.split_once("@sha256:") {
+        Some((name, id)) => format!("{name}@{id:.SHORT_ID$}"),
+        None => image.clone(),
+    };
+    let images = release.changed.iter().filter_map(|name| release.images.get(name)).map(short);
+    let local = release
+        .time
+        .as_ref()
+        .and_then(time::timestamp)
+        .map(|it| it.to_zoned(jiff::tz::TimeZone::system()));
+    row.table
+        .extend((!args.list.no_trunc).then(|| ("Images".to_owned(), joined(images.collect()))));
+    row.table.extend(local.map(|it| ("Time".to_owned(), it.strftime("%F %T").to_string())));
+    row.table.extend(
+        restores.map(|it| ("State".to_owned(), format!("{}, rollback to {it}", release.state))),
+    );
+    row
+}
+
+pub(super) async fn rollback(
+    client: &Client,
+    args: &StackRollbackArgs,
+    context: &mut Context<'_>,
+) -> Result {
+    let (stack, what) = (&args.stack, what("stack rollback", &args.stack));
+    let before = services_of(client, &what, stack).await?;
+    unnamed_volumes::of_services(client, before.iter().map(|it| it.id.clone()).collect(), context)
+        .await?;
+    let request = v1::RollbackStackRequest {
+        stack: stack.clone(),
+        release: args.release.unwrap_or(0),
+        plan: args.plan,
+        request_id: request_id(),
+    };
+    let answer = call!(client, &what, stacks.rollback(request))?;
+    // The answer to a retry is empty.
+    if answer.release > 0 {
+        context.line(&format!("Release {} of {stack}", answer.release))?;
+        print_changes(answer.changes, args.plan, "rollback", context)?;
+    }
+    print_notices(&answer.notices, context)?;
+    if args.plan || args.wait.detach {
+        return Ok(());
+    }
+    let targets = services_of(client, &what, stack).await?.into_iter().filter_map(|service| {
+        let old = before.iter().find(|it| it.id == service.id);
+        old.is_none_or(|old| old.spec != service.spec)
+            .then(|| Target::new(service, old, Goal::Rollback))
+    });
+    converge::wait(client, targets.collect(), args.wait.quiet, context).await
+}

@@ -1,0 +1,101 @@
+//! Makes the job for a one-off command from the spec of a service.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use tonic::Status;
+use weft_manager_controller::{hold, ids::IdSource, templates};
+use weft_model::{
+    Command, Service, ServiceId, State,
+    spec::{
+        ContainerSpec, EndpointMode, Mode, Mount, NetworkUse, RestartCondition, RestartPolicy,
+        ServiceSpec,
+    },
+    stack,
+};
+use weft_proto::{
+    convert::{container, service::service as to_wire, status::invalid},
+    v1,
+};
+
+use super::Api;
+use crate::{resolve, shared::named};
+
+pub(super) async fn run(
+    api: &Api,
+    request: &v1::RunCommandRequest,
+) -> Result<v1::RunServiceResponse, Status> {
+    let choice = |state: &State, ids: &mut dyn IdSource| {
+        let (service, id) =
+            (resolve::service(state, &request.service)?, ServiceId::from_bytes(ids.bytes()));
+        // A release that is held back may lack its migration.
+        let serving = service.previous.as_ref().filter(|_| hold::is_held(state, &service));
+        let of = serving.unwrap_or(&service.spec);
+        let name = format!("{:.45}-run-{}", of.name, id.short());
+        let spec = ServiceSpec {
+            labels: of_stack(&of.labels),
+            registry_auth: of.registry_auth.clone(),
+            mode: Mode::ReplicatedJob { completions: 1, max_concurrent: 0 },
+            networks: of
+                .networks
+                .iter()
+                .map(|it| NetworkUse { network: it.network, aliases: Vec::new() })
+                .collect(),
+            endpoint_mode: EndpointMode::Dnsrr,
+            restart: RestartPolicy {
+                condition: RestartCondition::None,
+                ..RestartPolicy::default()
+            },
+            placement: of.placement.clone(),
+            ..ServiceSpec::replicated(&name, 1, container_of(&service, &of.container, request)?)
+        };
+        Ok(Command::CreateService { id, spec: Arc::new(spec), vips: BTreeMap::new() })
+    };
+    let (id, state) = api.manager()?.decide(named(request)?, choice).await?;
+    Ok(v1::RunServiceResponse { service: Some(to_wire(&state, &*resolve::service(&state, &id)?)) })
+}
+
+fn container_of(
+    service: &Service,
+    of: &ContainerSpec,
+    request: &v1::RunCommandRequest,
+) -> Result<ContainerSpec, Status> {
+    let v1::RunCommandRequest { args, entrypoint, user, workdir, env, tty, stdin, .. } =
+        request.clone();
+    let health = Some(v1::Health { test: vec!["NONE".to_owned()], ..Default::default() });
+    let unchecked = container::spec_of(&v1::ContainerSpec { health, ..container::spec(of) });
+    let mut spec = ContainerSpec {
+        one_off: Some(service.id),
+        health: unchecked.map_err(|error| invalid(&error))?.health,
+        labels: of_stack(&of.labels),
+        // Others would reach the command under the names and addresses of the service.
+        hostname: String::new(),
+        hostname_template: String::new(),
+        addresses: Vec::new(),
+        user: if user.is_empty() { of.user.clone() } else { user },
+        workdir: if workdir.is_empty() { of.workdir.clone() } else { workdir },
+        tty,
+        open_stdin: stdin,
+        ..of.clone()
+    };
+    if !args.is_empty() || !entrypoint.is_empty() {
+        spec.args = args;
+    }
+    if !entrypoint.is_empty() {
+        spec.entrypoint = entrypoint;
+    }
+    spec.env.retain(|old| env.iter().all(|new| new.split('=').next() != old.split('=').next()));
+    spec.env.extend(env.iter().map(|pair| stack::literal(pair)));
+    for mount in &mut spec.mounts {
+        if let Mount::Volume { name: source, .. } | Mount::Bind { source, .. } = mount
+            && let Some(expanded) = templates::in_slot(source, service, 1)
+        {
+            *source = expanded;
+        }
+    }
+    Ok(spec)
+}
+
+/// Other labels could make a proxy send requests to the command.
+fn of_stack(labels: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+    BTreeMap::from_iter(labels.clone().remove_entry(stack::NAMESPACE))
+}

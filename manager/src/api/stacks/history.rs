@@ -1,0 +1,151 @@
+//! Records and shows the releases of a stack, and finds what was changed by hand since the last one.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tonic::{Code, Status};
+use weft_manager_controller::hold;
+use weft_model::{
+    Command, Service, State,
+    object::{StackRelease, UpdateState},
+    spec::ServiceSpec,
+    stack,
+};
+use weft_proto::{
+    convert::{status::hinted, value},
+    v1::{self, StackAction, plan_update_response::Change},
+};
+
+use super::Draft;
+
+/// The state of the newest release; the worst of its services counts.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Progress {
+    Current,
+    Paused,
+    Updating,
+    Failed,
+}
+
+fn progress(state: &State, stack: &str) -> Option<Progress> {
+    let release = state.stack_releases(stack).last()?;
+    let of_service = |service: &Service| {
+        let released = release.services.iter().find(|it| it.name == service.spec.name)?;
+        let is_kept = released.makes_same_tasks(&service.spec);
+        if service.spec.mode.is_job() {
+            let has_run = is_kept && release.restores.is_none() && hold::is_awaited(state, service);
+            return hold::failure(state, service).filter(|_| has_run).map(|_| Progress::Failed);
+        }
+        let update = service.update.as_ref().filter(|it| is_kept && it.started >= release.time)?;
+        Some(match update.state {
+            UpdateState::Updating | UpdateState::RollbackStarted => Progress::Updating,
+            UpdateState::Paused if update.is_canary() => Progress::Paused,
+            UpdateState::Paused | UpdateState::RollbackPaused => Progress::Failed,
+            UpdateState::Completed | UpdateState::RollbackCompleted => Progress::Current,
+        })
+    };
+    state
+        .stack_services(stack)
+        .filter_map(|it| of_service(it))
+        .chain(release.failed.then_some(Progress::Failed))
+        .max()
+}
+
+/// Returns the releases of a stack that has some.
+pub(super) fn releases<'a>(state: &'a State, stack: &str) -> Result<&'a [StackRelease], Status> {
+    Some(state.stack_releases(stack)).filter(|all| !all.is_empty()).ok_or_else(|| {
+        let hint = match state.stack_services(stack).next() {
+            Some(_) => "its history begins with the next deployment, once all nodes run 0.4.0",
+            None => "weft stack ls",
+        };
+        hinted(Code::NotFound, format!("stack {stack:.100} has no releases"), Some(hint))
+    })
+}
+
+pub(super) fn to_wire(state: &State, stack: &str) -> Result<Vec<v1::StackRelease>, Status> {
+    let all = releases(state, stack)?;
+    let one = |(at, release): (usize, &StackRelease)| {
+        let word = match (at + 1 == all.len())
+            .then(|| progress(state, stack).unwrap_or(Progress::Current))
+        {
+            None if !release.failed => "replaced",
+            None | Some(Progress::Failed) => "failed",
+            Some(Progress::Updating) => "updating",
+            Some(Progress::Paused) => "paused",
+            Some(Progress::Current) => "current",
+        };
+        let changed = release
+            .services
+            .iter()
+            .filter(|spec| all[..at].last().is_none_or(|it| !it.services.contains(spec)));
+        v1::StackRelease {
+            number: release.number,
+            time: Some(value::timestamp(release.time)),
+            state: word.to_owned(),
+            restores: release.restores.unwrap_or(0),
+            images: release.services.iter().map(|it| (it.name.clone(), image(it))).collect(),
+            changed: changed.map(|it| it.name.clone()).collect(),
+        }
+    };
+    Ok(all.iter().enumerate().map(one).collect())
+}
+
+fn image(ServiceSpec { container, .. }: &ServiceSpec) -> String {
+    let pin = weft_proto::convert::container::spec(container).image_pin.unwrap_or_default();
+    match [pin.digest].into_iter().chain(pin.platforms.into_values()).find(|id| !id.is_empty()) {
+        Some(id) if !container.image.contains('@') => format!("{}@{id}", container.image),
+        _ => container.image.clone(),
+    }
+}
+
+impl Draft {
+    /// Runs a deployment, and records a release of each stack that it changes.
+    pub(super) fn as_release(
+        &mut self,
+        request: &v1::DeployStackRequest,
+        deploy: impl FnOnce(&mut Self) -> Result<(), Status>,
+    ) -> Result<(), Status> {
+        let before = self.state.clone();
+        deploy(self)?;
+        let stacks =
+            BTreeSet::from_iter(request.services.iter().filter_map(|it| stack::name(&it.labels)));
+        let has_changes = !self.commands.is_empty();
+        for stack in stacks.into_iter().filter(|_| before.supports(StackRelease::LEVEL)) {
+            let (last, objects) =
+                (before.stack_releases(stack).last(), before.stack_objects(stack));
+            if let Some(last) = last {
+                self.changes.iter_mut().for_each(|change| note_undone(change, last, &objects));
+            } else if has_changes && before.stack_services(stack).next().is_some() {
+                // The first deployment after an upgrade can be rolled back, too.
+                self.commands.insert(0, record(&before, stack, None));
+            }
+            if has_changes || last.is_some_and(|it| it.objects != objects) {
+                self.apply_silently(record(&before, stack, None))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the command that follows the changes to `before`.
+pub(super) fn record(before: &State, stack: &str, restores: Option<u64>) -> Command {
+    // A release that was given up halfway is no place to return to.
+    let after_failure = progress(before, stack).is_some_and(|it| it != Progress::Current);
+    Command::RecordRelease { stack: stack.to_owned(), after_failure, restores }
+}
+
+/// Adds the changes by hand that no spec of a service records.
+fn note_undone(change: &mut v1::StackChange, last: &StackRelease, present: &BTreeMap<String, u64>) {
+    let key = format!("{} {}", change.kind, change.name);
+    let was_released = last.objects.contains_key(&key)
+        || (change.kind == "service" && last.services.iter().any(|it| it.name == change.name));
+    let before = match change.action() {
+        StackAction::Create if was_released => "removed",
+        StackAction::Update if was_released && last.objects.get(&key) != present.get(&key) => {
+            "updated"
+        }
+        _ => return,
+    };
+    let (path, before, after) =
+        (change.kind.clone(), before.to_owned(), "as in the file".to_owned());
+    change.undone.push(Change { path, before, after });
+}

@@ -1,0 +1,134 @@
+//! Decides the return of a stack to an earlier release.
+
+use std::sync::Arc;
+
+use tonic::{Code, Status};
+use weft_manager_controller::{
+    hold,
+    ids::IdSource,
+    volumes::{notices, writers},
+};
+use weft_model::{
+    Command, ServiceId, State, command::UpdateKind, object::StackRelease, secret::SecretKind,
+    spec::ServiceSpec,
+};
+use weft_proto::{
+    convert::status::{hinted, refused},
+    v1::{self, StackAction},
+};
+
+use super::{Draft, change, deploy::about, history};
+use crate::{
+    api::{by_hand, plan},
+    resolve,
+};
+
+impl Draft {
+    pub(super) fn roll_back(
+        &mut self,
+        request: &v1::RollbackStackRequest,
+        ids: &mut dyn IdSource,
+    ) -> Result<v1::RollbackStackResponse, Status> {
+        let (before, stack) = (self.state.clone(), &request.stack);
+        let release = choose(&before, stack, request.release)?;
+        let runs_at_once = |spec: &ServiceSpec| {
+            (spec.mode.is_job() && spec.schedule.is_none())
+                || before.service_named(&spec.name).is_some_and(|it| hold::is_awaited(&before, it))
+        };
+        let mut specs = Vec::from_iter(release.services.iter().filter(|it| !runs_at_once(it)));
+        // A service gets a second try, because a later one may give up the port that it needs.
+        specs.retain(|spec| self.restore(spec, ids).is_err());
+        specs
+            .iter()
+            .try_for_each(|it| self.restore(it, ids).map_err(about("service", &it.name)))?;
+        for service in self.state.services().filter(|it| before.service(it.id).is_none()) {
+            let is_later = |name: &str| release.services.iter().all(|it| it.name != name);
+            if let Some((other, volume)) =
+                writers::twins(&self.state, service).find(|it| is_later(&it.0.spec.name))
+            {
+                let (name, other) = (&service.spec.name, &other.spec.name);
+                let message = format!("{name} would write volume {volume} beside {other}");
+                return Err(hinted(
+                    Code::FailedPrecondition,
+                    message,
+                    Some(&format!("weft service rm {other}")),
+                ));
+            }
+        }
+        if !self.commands.is_empty() || before.stack_releases(stack).last() != Some(release) {
+            self.apply_silently(history::record(&before, stack, Some(release.number)))?;
+        }
+        let notices = before.stack_services(stack).filter_map(|service| {
+            let name = &service.spec.name;
+            match release.services.iter().find(|it| it.name == *name) {
+                None => Some(format!(
+                    "{name} is not in that release, and stays: weft service rm {name}"
+                )),
+                Some(old) => (runs_at_once(old) && !old.makes_same_tasks(&service.spec))
+                    .then(|| format!("the rollback does not undo what job {name} has done")),
+            }
+        });
+        Ok(v1::RollbackStackResponse {
+            release: release.number,
+            changes: self.changes.clone(),
+            notices: notices.collect(),
+        })
+    }
+
+    fn restore(&mut self, released: &ServiceSpec, ids: &mut dyn IdSource) -> Result<(), Status> {
+        let (state, mut spec) = (&self.state, released.clone());
+        for usage in spec.container.secrets.iter_mut().filter(|it| it.kind == SecretKind::Secret) {
+            usage.version = Some(resolve::secret(state, usage.kind, &usage.source)?.newest());
+        }
+        let present = state.service_named(&spec.name);
+        let vips = state.choose_vips(&spec, &present.map(|it| it.vips.clone()).unwrap_or_default());
+        let vips = vips.map_err(|error| refused(&error))?;
+        let Some(present) = present else {
+            let (id, spec) = (ServiceId::from_bytes(ids.bytes()), Arc::new(spec));
+            return self.apply(
+                Command::CreateService { id, spec, vips },
+                change(StackAction::Create, "service", &released.name),
+            );
+        };
+        super::deploy::check_owner(&present.spec.labels, &spec.labels, "remove it first")?;
+        spec.force_update = present.spec.force_update;
+        spec.registry_auth = present.spec.registry_auth.clone().or(spec.registry_auth);
+        if spec == *present.spec || spec.differs_only_in_deployed(&present.spec) {
+            return Ok(());
+        }
+        let (id, mut change) = (present.id, change(StackAction::Update, "service", &spec.name));
+        change.fields = plan::changes(state, &present.spec, &spec);
+        change.undone = by_hand::undone(state, &present.spec, &spec, &change.fields);
+        self.apply_silently(Command::UpdateService {
+            id,
+            expect: None,
+            spec: Arc::new(spec),
+            vips,
+            kind: UpdateKind::Rollback,
+        })?;
+        change.notices.extend(
+            self.state.service(id).iter().flat_map(|it| notices::of_service(&self.state, it)),
+        );
+        self.changes.push(v1::StackChange { id: id.to_string(), ..change });
+        Ok(())
+    }
+}
+
+fn choose<'a>(state: &'a State, stack: &str, number: u64) -> Result<&'a StackRelease, Status> {
+    let all = history::releases(state, stack)?;
+    let missing = |what| hinted(Code::NotFound, what, Some(&format!("weft stack history {stack}")));
+    if number > 0 {
+        return all
+            .iter()
+            .find(|it| it.number == number)
+            .ok_or_else(|| missing(format!("no such release: {number}")));
+    }
+    // A second rollback goes further back, and not to the release that the first has left.
+    let mut origin = all.last().map_or(0, |it| it.number);
+    while let Some(earlier) = all.iter().find(|it| it.number == origin).and_then(|it| it.restores) {
+        origin = earlier;
+    }
+    all.iter()
+        .rfind(|it| it.number < origin && !it.failed)
+        .ok_or_else(|| missing("no earlier release has worked".to_owned()))
+}
