@@ -5,10 +5,14 @@ use std::{path::Path, time::Duration};
 use futures::future::join_all;
 use weft_overlay::{Reconciler, ReconcilerError, kernel::forwarding, kernel::links::own_devices};
 use weft_worker_runtime::{
-    self as runtime, Embedded, EmbeddedConfig, Error, Found, Holders, Runtime as _,
+    self as runtime, Embedded, EmbeddedConfig, Error, Found, Holders, NetNamespace, Runtime as _,
+    labels,
 };
 
-use crate::agent::stand_in::{self, Ending};
+use crate::agent::{
+    stand_in::{self, Ending},
+    tasks::wait_idle,
+};
 use crate::{
     attach::GatewayProcess, attach::Routers, network::faults, network::firewall,
     network::tunnel::Process,
@@ -16,6 +20,8 @@ use crate::{
 
 /// Time between the stop signal and SIGKILL, for a container whose own is unknown.
 const GRACE: Duration = Duration::from_secs(10);
+/// Time for the open connections of a task at the shutdown of its host.
+const DRAIN: Duration = Duration::from_secs(5);
 
 /// Containers and data that a reset keeps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,6 +74,13 @@ pub async fn reset(
 async fn end(runtime: &Embedded, found: &Found, containers: Containers) -> Option<String> {
     let id = &found.id;
     let grace = found.config.as_ref().map_or(GRACE, |config| config.spec.stop_grace);
+    // The other nodes send no new connections by now, but requests may be under way.
+    let is_withdrawn = found.config.as_ref().is_some_and(|it| {
+        it.network == NetNamespace::Own && it.spec.labels.contains_key(labels::TASK_NAME)
+    });
+    if let Some(pid) = found.status.pid.filter(|_| is_withdrawn && containers == Containers::Keep) {
+        let _ = tokio::time::timeout(DRAIN, wait_idle(runtime, pid)).await;
+    }
     match runtime.stop(id, grace).await {
         // A container that is not running is removed, too.
         Ok(_) | Err(Error::NotRunning { .. } | Error::ShimGone { .. } | Error::NotFound { .. }) => {

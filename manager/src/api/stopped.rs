@@ -63,11 +63,14 @@ pub(super) async fn take(
         let message = STOPPED.to_owned();
         let silent = Command::SetNodeState { id, state: NodeState::Silent, message };
         core.write(vec![mark(node, stopped), silent]).await?;
-        // The caller is about to stop the containers, or this leader. A slow node must not prevent
-        // either.
-        if request.withdraw || id == core.node {
+        // The caller is about to stop this leader. A slow node must not prevent that.
+        if stopped && id == core.node {
             let _ = timeout(APPLIED_WITHIN, applied_by_others(core)).await;
         }
+    }
+    // The caller asks again for a while, and then stops its containers anyway.
+    if request.withdraw && timeout(APPLIED_WITHIN, applied_by_others(core)).await.is_err() {
+        return Err(Status::unavailable("other nodes still send connections to this one"));
     }
     let is_needed = stopped && has_members(&core.store.view(), id);
     Ok(StoppedResponse { remaining: is_needed.then(|| value::duration(limit - passed)) })
@@ -75,7 +78,14 @@ pub(super) async fn take(
 
 async fn applied_by_others(core: &Core) {
     let revision = core.store.view().revision();
-    while core.sessions.all_applied().values().any(|applied| *applied < revision) {
+    // After a change of the leader, a node may have no session yet.
+    let is_behind = || {
+        let (state, applied) = (core.store.view(), core.sessions.all_applied());
+        state
+            .nodes()
+            .any(|it| it.in_touch() && applied.get(&it.id).is_none_or(|done| *done < revision))
+    };
+    while is_behind() {
         sleep(POLL).await;
     }
 }

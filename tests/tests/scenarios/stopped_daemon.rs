@@ -1,8 +1,12 @@
 //! Daemons that are stopped on purpose while their containers run on.
 
-use std::time::Duration;
+use std::{
+    io::{self, Read as _, Write as _},
+    net::TcpStream,
+    time::Duration,
+};
 
-use weft_tests::{Host, Lab, TIMEOUT, eventually, stays};
+use weft_tests::{Host, Lab, TIMEOUT, eventually, inside, stays};
 
 use crate::publish::{client::tcp, tasks_behind, weft, words};
 
@@ -85,4 +89,24 @@ fn workers_notice_the_shutdown_of_the_only_manager() {
     assert_eq!(tasks_behind(outside, to, 2), tasks);
     shut_down(lab.host(1));
     tasks_behind(outside, to, 1);
+}
+
+#[test]
+fn shutdown_lets_a_request_finish() {
+    let lab = Lab::cluster("stopped-draining", 1, 1);
+    let slow =
+        ["nc", "-ll", "-p", "80", "-e", "sh", "-c", "echo begun; read line; sleep 3; echo done"];
+    lab.service("web", &words("--init -p 8080:80 --constraint node.role==worker"), &slow);
+    let mut client = eventually("a request has begun", TIMEOUT, || {
+        inside(lab.outside_pid(), || {
+            let mut client = TcpStream::connect("10.99.0.1:8080")?;
+            client.set_read_timeout(Some(TIMEOUT))?;
+            client.read_exact(&mut [0; 6]).map(|()| client)
+        })
+        .map_err(|error| error.to_string())
+    });
+    lab.host(2).stop();
+    client.write_all(b"\n").unwrap();
+    shut_down(lab.host(2));
+    assert_eq!(io::read_to_string(client).unwrap(), "done\n");
 }

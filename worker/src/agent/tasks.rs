@@ -27,6 +27,7 @@ use crate::network::desired::{AssignmentIndex, LocalSandbox};
 use crate::{cluster::Source, containers::context::Context, network::reconciler::SandboxConfig};
 
 pub use make::attachments_label;
+pub(crate) use traffic::wait_idle;
 
 /// Containers that an earlier run left, by task.
 pub type Leftovers = BTreeMap<TaskId, Found>;

@@ -84,7 +84,7 @@ pub(super) async fn drain(
 
 /// Waits for two looks in a row without clients: a first packet may still be on its way, and a
 /// listing can miss a socket while others close.
-async fn wait_idle(runtime: &dyn Runtime, pid: i32) {
+pub(crate) async fn wait_idle(runtime: &dyn Runtime, pid: i32) {
     let mut was_idle = false;
     while let Some(sockets) = Sockets::of(runtime, pid).await {
         if was_idle && !sockets.has_clients() {
