@@ -9,8 +9,11 @@ pub use examples::EXAMPLES;
 
 /// Groups whose commands each get a line.
 const DESCRIBED: [(&str, &str); 4] = [
-    ("Common commands", "run ps exec logs pull images login"),
-    ("Cluster commands", "cluster node service stack route secret config policy device fault"),
+    ("Common commands", "run ps exec logs images login"),
+    (
+        "Cluster commands",
+        "cluster node service stack compose route secret config policy device fault",
+    ),
     ("Management commands", "container image network volume plugin context system daemon lab"),
     ("Diagnostic commands", "doctor top ui trace events inspect info"),
 ];
@@ -22,7 +25,7 @@ const NAMED: [(&str, &str); 3] = [
         "commit cp create diff export kill pause port rename restart rm start stats stop unpause \
          update wait",
     ),
-    ("Short for 'weft image COMMAND'", "history load push rmi save tag"),
+    ("Short for 'weft image COMMAND'", "history load pull push rmi save tag"),
     ("Other commands", "attach completion detach import logout man p2p port-forward version"),
 ];
 

@@ -14,6 +14,7 @@ use crate::{
     args::{
         Cli, Command, FormatArgs,
         cluster::ClusterCommand,
+        compose::{ComposeArgs, ComposeCommand},
         lab::LabArgs,
         network::NetworkCommand,
         plugin::PluginCommand,
@@ -91,6 +92,12 @@ async fn execute(
         }
         Command::Stack(StackCommand::Config(args)) => {
             commands::stack::files::config(&args, context)?
+        }
+        Command::Compose(ComposeArgs {
+            project,
+            command: ComposeCommand::Config { quiet, services },
+        }) => {
+            commands::stack::compose::config(&project, quiet, services, context)?;
         }
         Command::Import(ImportCommand::Swarm(args)) if args.only_prints() => {
             commands::import::print(&args, context).await?;

@@ -32,6 +32,8 @@ pub struct Deployment {
     pub builds: BTreeMap<String, Build>,
     /// Services without an `image` that keep the one of their last build.
     pub unbuilt: Vec<String>,
+    /// The paths that built images declare as volumes, by the name of the service.
+    pub declared: BTreeMap<String, Vec<String>>,
     /// The place in a file of each `KIND NAME`.
     origins: BTreeMap<String, String>,
     /// Counts the contents of files, and the settings that each mount copies from its volume.
@@ -115,6 +117,9 @@ impl<'a> Converter<'a> {
         match (self.definition(section, key), self.stack) {
             (Some(node), _) if !node.text_of("name").is_empty() => node.text_of("name").to_owned(),
             (Some(node), _) if node.flag("external") => key.to_owned(),
+            (_, Some(stack)) if section == "services" && self.project.is_compose => {
+                compose_name(stack, key)
+            }
             (_, Some(stack)) => format!("{stack}_{key}"),
             (_, None) => key.to_owned(),
         }
@@ -139,6 +144,11 @@ impl<'a> Converter<'a> {
     fn ignore(&mut self, node: &Node, why: impl std::fmt::Display) {
         self.warnings.push(node.ignored(why));
     }
+}
+
+/// Returns the name of a service of Compose, whose key may have dots.
+pub fn compose_name(project: &str, key: &str) -> String {
+    format!("{project}_{}", key.replace('.', "-"))
 }
 
 type Parsed<T> = std::result::Result<T, String>;

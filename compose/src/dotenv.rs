@@ -58,6 +58,7 @@ pub(crate) fn surprise(value: &str) -> Option<&'static str> {
     let parts = [
         (value.starts_with(['"', '\'']), "its quotes"),
         (value.contains(" #"), "the comment"),
+        (value.contains("${"), "a variable that is not replaced"),
         (value.trim() != value, "the spaces around it"),
     ];
     parts.into_iter().find(|(found, _)| *found).map(|(_, part)| part)

@@ -1,7 +1,7 @@
 //! Every key of a stack file, and what happens to it.
 
 use crate::{
-    BASE64, STANDALONE,
+    BASE64, CONTENT, STANDALONE,
     schema::Shape::{self, *},
     short::{self, wrap},
 };
@@ -11,6 +11,7 @@ const TEXTS: Shape = List(&Text);
 pub const PAIRS: Shape = Short(short::pairs, &Named(&Text));
 const WINDOWS: Shape = Ignored("it is for Windows containers");
 const ADDRESS: Shape = Ignored("tasks get their addresses automatically; use the service's name");
+const LINKS: Shape = Ignored("services on a common network find each other by name");
 const UNSUPPORTED: Shape = Ignored("not supported");
 const MODELS: Shape = Refused("run it as a service with an `image`");
 
@@ -60,13 +61,29 @@ const SERVICE: Shape = Object(&[
     ("secrets configs", List(&Short(|node, _| wrap(node, &["source"]), &SECRET_USE))),
     ("ulimits", Named(&Short(|node, _| wrap(node, &["soft", "hard"]), &ULIMIT))),
     ("build", Tolerated(&Short(|node, _| wrap(node, &["context"]), &BUILD))),
-    ("container_name", Ignored("containers are named after their tasks; use a network alias")),
-    ("expose", Ignored("services on a common network reach all of each other's ports")),
-    ("links external_links", Ignored("services on a common network find each other by name")),
+    (
+        "container_name",
+        StackOrCompose(
+            &Ignored("containers are named after their tasks; use a network alias"),
+            &Text,
+        ),
+    ),
+    (
+        "expose",
+        StackOrCompose(
+            &Ignored("services on a common network reach all of each other's ports"),
+            &Comment,
+        ),
+    ),
+    ("links", StackOrCompose(&LINKS, &TEXTS)),
+    ("external_links", LINKS),
     ("domainname", Ignored("write the whole name in `hostname`")),
     ("mac_address", ADDRESS),
     ("platform", Ignored("each node uses its own; constrain node.platform.arch")),
-    ("pull_policy pull_refresh_after", Ignored("use --resolve-image")),
+    (
+        "pull_policy pull_refresh_after",
+        StackOrCompose(&Ignored("use --resolve-image"), &Ignored("use --pull")),
+    ),
     ("annotations label_file", Ignored("use `labels`")),
     ("attach develop", Ignored("it is for `docker compose`")),
     ("credential_spec isolation cpu_count cpu_percent", WINDOWS),
@@ -121,7 +138,8 @@ const HEALTHCHECK: Shape = Object(&[
 
 const ATTACHMENT: Shape = Object(&[
     ("aliases", TEXTS),
-    ("ipv4_address ipv6_address link_local_ips mac_address", ADDRESS),
+    ("ipv4_address ipv6_address", StackOrCompose(&ADDRESS, &Text)),
+    ("link_local_ips mac_address", ADDRESS),
     ("driver_opts priority gw_priority interface_name", UNSUPPORTED),
 ]);
 
@@ -148,6 +166,8 @@ const MOUNT: Shape = Object(&[
     ("source target", Text),
     ("read_only", Boolean),
     ("bind", BIND),
+    ("x-weft-shared", Boolean),
+    (CONTENT, StackOrCompose(&Ignored("it is for `weft compose`"), &Choice("auto files data"))),
     ("volume", VOLUME_USE),
     ("tmpfs", Object(&[("size", Text), ("mode", MODE)])),
     ("consistency", Ignored("it is for Docker on macOS")),
@@ -187,7 +207,13 @@ const RESERVATIONS: Shape = Object(&[
     ("generic_resources", Refused("label the nodes that have them, and write a constraint")),
 ]);
 const RESTART_POLICY: Shape = Object(&[
-    ("condition", Choice("any on-failure none")),
+    (
+        "condition",
+        StackOrCompose(
+            &Choice("any on-failure none"),
+            &Short(short::condition, &Choice("any on-failure none")),
+        ),
+    ),
     ("delay window", Text),
     ("max_attempts", Integer),
 ]);

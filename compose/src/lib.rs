@@ -3,6 +3,7 @@
 //! A file passes through `yaml` (a tree that knows its lines), `variables`, `schema` (checks the
 //! keys against the table in `keys`, and expands short forms) and `merge`. The result of [`load`]
 //! has one form for everything. Values stay text; the caller parses them with [`Node::parse`].
+//! [`load_compose`] reads the same files as `docker compose` means them.
 //! [`load_as`] reads a file with other keys in the same way.
 
 #![forbid(unsafe_code)]
@@ -11,6 +12,7 @@ mod budget;
 mod dotenv;
 mod keys;
 mod load;
+mod meaning;
 mod merge;
 mod node;
 mod print;
@@ -25,7 +27,7 @@ mod yaml;
 
 pub use budget::Budget;
 pub use keys::PAIRS;
-pub use load::{Options, Project, load, load_as};
+pub use load::{Options, Project, load, load_as, load_compose, variables};
 pub use node::{Diagnostic, Node, Result};
 pub use schema::Shape;
 
@@ -35,3 +37,5 @@ pub const STANDALONE: &str = "x-weft-standalone";
 pub const BASE64: &str = "x-weft-base64";
 /// Start of the keys that only Weft reads. After it comes the name of the flag or option.
 pub const OWN: &str = "x-weft-";
+/// Key of a bind mount whose source is in the project: `files`, `data` or `auto`.
+pub const CONTENT: &str = "x-weft-content";

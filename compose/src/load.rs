@@ -11,7 +11,7 @@ use crate::{
     STANDALONE,
     budget::Budget,
     dotenv::{self, Syntax},
-    keys,
+    keys, meaning,
     merge::{merge, remove_reset},
     node::{Diagnostic, Node, Result},
     print, references,
@@ -42,6 +42,8 @@ pub struct Project {
     pub root: Node,
     /// The environment, and the variables of the files.
     pub variables: BTreeMap<String, String>,
+    /// Whether it was read by [`load_compose`].
+    pub is_compose: bool,
     interpolated: bool,
 }
 
@@ -63,6 +65,10 @@ impl Project {
         load(&options, warnings)
     }
 
+    pub fn set_name(&mut self, name: &str) {
+        self.root.insert("name", self.root.with_text(name));
+    }
+
     /// Leaves the line numbers out of later messages, for a text that the user cannot open.
     pub fn forget_lines(&mut self) {
         self.root.forget_lines();
@@ -81,14 +87,55 @@ impl Project {
 /// Reads, checks and merges stack files. Warnings are also added if there is an error, which they
 /// may explain.
 pub fn load(options: &Options<'_>, warnings: &mut Vec<Diagnostic>) -> Result<Project> {
-    let mut loader = Loader { options, warnings, budget: Budget::default() };
+    load_project(options, None, &[], warnings)
+}
+
+/// Like [`load`], with the meaning of `docker compose`. Relative paths start at `directory`. The
+/// profiles of the `named` services are active.
+pub fn load_compose(
+    options: &Options<'_>,
+    directory: &Path,
+    named: &[String],
+    warnings: &mut Vec<Diagnostic>,
+) -> Result<Project> {
+    load_project(options, Some(directory), named, warnings)
+}
+
+/// Returns the environment, and the variables of the files of a project in `directory`.
+pub fn variables(options: &Options<'_>, directory: &Path) -> Result<Variables> {
+    let mut loader = Loader {
+        options,
+        warnings: &mut Vec::new(),
+        budget: Budget::default(),
+        compose: Some(directory),
+        named: &[],
+    };
+    Ok(loader.surroundings()?.1)
+}
+
+fn load_project(
+    options: &Options<'_>,
+    compose: Option<&Path>,
+    named: &[String],
+    warnings: &mut Vec<Diagnostic>,
+) -> Result<Project> {
+    let mut loader = Loader { options, warnings, budget: Budget::default(), compose, named };
     let (directory, variables) = loader.surroundings()?;
     let scope = Scope { directory: &directory, variables: &[&variables], depth: 0 };
     let mut root = loader.project(options.files, scope)?;
     if !options.skip_interpolation {
+        match compose {
+            Some(_) => meaning::rewrite(&mut root, warnings)?,
+            None => meaning::warn_of_steps(&root, warnings),
+        }
         references::check(&mut root, warnings)?;
     }
-    Ok(Project { root, variables, interpolated: !options.skip_interpolation })
+    Ok(Project {
+        root,
+        variables,
+        is_compose: compose.is_some(),
+        interpolated: !options.skip_interpolation,
+    })
 }
 
 /// Reads and checks the first file, which is not a stack file but has the keys of `shape`.
@@ -97,7 +144,8 @@ pub fn load_as(
     shape: &Shape,
     warnings: &mut Vec<Diagnostic>,
 ) -> Result<Node> {
-    let mut loader = Loader { options, warnings, budget: Budget::default() };
+    let mut loader =
+        Loader { options, warnings, budget: Budget::default(), compose: None, named: &[] };
     let (directory, variables) = loader.surroundings()?;
     let scope = Scope { directory: &directory, variables: &[&variables], depth: 0 };
     let path = options.files.first().map_or(Path::new(""), PathBuf::as_path);
@@ -142,13 +190,18 @@ struct Loader<'a> {
     options: &'a Options<'a>,
     warnings: &'a mut Vec<Diagnostic>,
     budget: Budget,
+    /// The directory of a project of Compose.
+    compose: Option<&'a Path>,
+    /// Services whose profiles are active.
+    named: &'a [String],
 }
 
 impl Loader<'_> {
     /// Returns the directory of the first file, and the variables.
     fn surroundings(&mut self) -> Result<(PathBuf, Variables)> {
         let options = self.options;
-        let directory = options.current_dir.join(directory_of(options.files));
+        let directory =
+            options.current_dir.join(self.compose.unwrap_or(directory_of(options.files)));
         let mut variables =
             self.variables(&[options.environment], options.env_files, &directory)?;
         variables.extend(options.environment.clone());
@@ -224,7 +277,10 @@ impl Loader<'_> {
                 [] => look_up(scope.variables, "COMPOSE_PROFILES").cloned().unwrap_or_default(),
                 given => given.join(","),
             };
-            let active: BTreeSet<_> = profiles.split(',').map(str::trim).collect();
+            let mut active: BTreeSet<_> = profiles.split(',').map(str::trim).collect();
+            let named = self.named.iter().filter_map(|key| services.get(key)?.get("profiles"));
+            let implied = Vec::from_iter(named.flat_map(Node::texts));
+            active.extend(implied.iter().map(String::as_str));
             services.retain(|_, service| self.take_profiles(service, &active));
             services.values_mut().try_for_each(|service| self.environment(service, scope))?;
         }
@@ -248,8 +304,15 @@ impl Loader<'_> {
         }
         let home = look_up(scope.variables, "HOME").map(String::as_str);
         let (warnings, budget) = (&mut *self.warnings, &mut self.budget);
-        Checker { directory: scope.directory, home, has_variables, warnings, budget }
-            .check(&mut root, shape)?;
+        Checker {
+            directory: scope.directory,
+            home,
+            has_variables,
+            is_compose: self.compose.is_some(),
+            warnings,
+            budget,
+        }
+        .check(&mut root, shape)?;
         Ok(root)
     }
 
@@ -302,7 +365,9 @@ impl Loader<'_> {
         let names = service.remove("profiles").unwrap_or_default().texts();
         let is_active = active.contains("*") || names.iter().any(|name| active.contains(&**name));
         let Some(first) = names.first().filter(|_| !is_active) else { return true };
-        self.warnings.push(service.ignored(format!("deployed only with --profile {first}")));
+        if self.compose.is_none() {
+            self.warnings.push(service.ignored(format!("deployed only with --profile {first}")));
+        }
         false
     }
 
@@ -320,7 +385,7 @@ impl Loader<'_> {
             // `docker stack` also fills in empty values, but does not know `.env`.
             let value = match node.is_null() {
                 true => look_up(scope.variables, name),
-                false => self.options.environment.get(name),
+                false => self.options.environment.get(name).filter(|_| self.compose.is_none()),
             };
             if let Some(value) = value {
                 self.budget.charge_for(node, value.len())?;

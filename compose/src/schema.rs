@@ -11,7 +11,7 @@ use crate::{
 /// Maximum edit distance between a mistyped key and the one that is suggested.
 const TYPOS_MAX: usize = 2;
 /// Maximum number of keys that a hint lists.
-const LISTED_MAX: usize = 4;
+const LISTED_MAX: usize = 7;
 
 /// Keys, separated by spaces, with the shape of their values.
 pub(crate) type Keys = &'static [(&'static str, Shape)];
@@ -34,6 +34,8 @@ pub enum Shape {
     Short(fn(&mut Node, &mut Checker<'_>) -> Result<()>, &'static Shape),
     /// A value that not every command needs. An invalid one gets a warning, and becomes null.
     Tolerated(&'static Shape),
+    /// The shapes of a key in a stack, and in a project of Compose.
+    StackOrCompose(&'static Shape, &'static Shape),
     /// A key that only describes something, and is dropped without a warning.
     Comment,
     /// A key without effect, and the reason.
@@ -48,6 +50,7 @@ pub struct Checker<'a> {
     pub(crate) home: Option<&'a str>,
     /// Whether values still contain their variables; these values are left as they are.
     pub(crate) has_variables: bool,
+    pub(crate) is_compose: bool,
     pub(crate) warnings: &'a mut Vec<Diagnostic>,
     pub(crate) budget: &'a mut Budget,
 }
@@ -94,7 +97,12 @@ impl Checker<'_> {
     fn object(&mut self, map: &mut Map, keys: Keys) -> Result<()> {
         for (key, mut node) in std::mem::take(map) {
             let found = keys.iter().find(|(names, _)| names.split(' ').any(|name| name == key));
-            match found.map(|(_, shape)| shape) {
+            let shape = found.map(|(_, shape)| match shape {
+                Shape::StackOrCompose(_, shape) if self.is_compose => shape,
+                Shape::StackOrCompose(shape, _) => shape,
+                shape => shape,
+            });
+            match shape {
                 None if key.starts_with("x-") && resembles_own(&key, keys) => {
                     let hint = "Weft has no such key at this place".to_owned();
                     self.warnings.push(node.ignored(meant(&key, keys).unwrap_or(hint)));

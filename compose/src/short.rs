@@ -1,7 +1,6 @@
 //! Expands short forms. Each function leaves other forms as they are, for the schema to check.
 
 use crate::{
-    budget::Budget,
     node::{Diagnostic, Map, Node, Result, Tag, Value},
     schema::{Checker, Shape, expected},
 };
@@ -41,6 +40,11 @@ pub(crate) fn pairs(node: &mut Node, _: &mut Checker<'_>) -> Result<()> {
 /// Makes the context of a build absolute, unless it is a URL.
 pub(crate) fn build_context(node: &mut Node, checker: &mut Checker<'_>) -> Result<()> {
     let text = node.text();
+    if text.starts_with("service:") {
+        return Err(node
+            .diagnostic("the image of a service cannot be a context")
+            .hint("make it a stage of the Dockerfile"));
+    }
     let is_url =
         text.starts_with("git@") || (text.starts_with(char::is_alphabetic) && text.contains("://"));
     if is_url { Ok(()) } else { checker.check(node, &Shape::File) }
@@ -95,14 +99,15 @@ pub(crate) fn command(node: &mut Node, checker: &mut Checker<'_>) -> Result<()> 
                 u32::from(space)
             )));
         }
-        node.value = Value::List(split(node, checker.budget)?);
+        node.value = Value::List(split(node, checker)?);
     }
     Ok(())
 }
 
 /// Splits like `docker stack`. Unlike in a shell, a backslash in double quotes escapes any
 /// character.
-fn split(node: &Node, budget: &mut Budget) -> Result<Vec<Node>> {
+fn split(node: &Node, checker: &mut Checker<'_>) -> Result<Vec<Node>> {
+    let Checker { budget, warnings, is_compose, .. } = checker;
     let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
     let mut counted = |word: Option<String>| word.map(|word| budget.text(node, word)).transpose();
     let mut chars = node.text().chars();
@@ -114,7 +119,14 @@ fn split(node: &Node, budget: &mut Budget) -> Result<Vec<Node>> {
                 quote = Some(c);
             }
             _ if quote == Some(c) => quote = None,
-            ('#', None) if word.is_none() => drop(chars.find(|c| *c == '\n')),
+            (';' | '&' | '|' | '<' | '>', None) if *is_compose => {
+                warnings.push(
+                    node.ignored(format!("all from `{c}` on, as in Compose; write sh -c \"...\"")),
+                );
+                word.take_if(|word| c == '>' && word.starts_with(|c: char| c.is_ascii_digit()));
+                break;
+            }
+            ('#', None) if word.is_none() && !*is_compose => drop(chars.find(|c| *c == '\n')),
             (' ' | '\t' | '\r' | '\n', None) => words.extend(counted(word.take())?),
             _ => word.get_or_insert_default().push(c),
         }
@@ -172,7 +184,18 @@ pub(crate) fn mount(node: &mut Node, checker: &mut Checker<'_>) -> Result<()> {
         && let Some(source) = node.get_mut("source")
         && !source.text().starts_with('/')
     {
+        let is_in_project = !source.text().starts_with('~');
         checker.check(source, &Shape::File)?;
+        if is_in_project && !checker.is_compose {
+            let text = format!(
+                "the nodes need {}, which is not sent to them; `weft compose up` sends it, and so does `configs`",
+                source.text()
+            );
+            checker.budget.charge_for(node, size_of::<Diagnostic>() + text.len())?;
+            checker.warnings.push(node.diagnostic(text));
+        } else if is_in_project && node.get(crate::CONTENT).is_none() {
+            node.insert(crate::CONTENT, node.with_text("auto"));
+        }
     }
     Ok(())
 }
@@ -195,11 +218,17 @@ fn short_mount(node: &Node, checker: &mut Checker<'_>) -> Result<Node> {
                 mount.insert("bind", long(&[("propagation", option)]));
             }
             "" | "rw" => {}
+            "cached" | "delegated" | "consistent" | "z" if checker.is_compose => {}
             _ => {
                 checker.budget.charge_for(node, size_of::<Diagnostic>() + node.path.len())?;
                 checker.warnings.push(node.ignored(format!("the option `{option}`")));
             }
         }
+    }
+    if checker.is_compose && kind == "bind" {
+        let mut bind = mount.remove("bind").unwrap_or_else(|| long(&[]));
+        bind.insert("create_host_path", node.with_text("true"));
+        mount.insert("bind", bind);
     }
     Ok(mount)
 }
@@ -230,7 +259,10 @@ pub(crate) fn mode(node: &mut Node, checker: &mut Checker<'_>) -> Result<()> {
 }
 
 /// Expands the path of an `env_file`. `docker stack` has only this form, and keeps quotes.
-pub(crate) fn env_file(node: &mut Node, _: &mut Checker<'_>) -> Result<()> {
+pub(crate) fn env_file(node: &mut Node, checker: &mut Checker<'_>) -> Result<()> {
+    if checker.is_compose {
+        return wrap(node, &["path"]);
+    }
     if node.is_scalar() {
         node.value = object(node, &[("path", node.text()), ("format", "raw")]);
     }
@@ -245,6 +277,16 @@ pub(crate) fn external(node: &mut Node, _: &mut Checker<'_>) -> Result<()> {
         }
         node.insert("external", name.with_text("true"));
         node.insert("name", name);
+    }
+    Ok(())
+}
+
+/// Converts the words of `restart`, which Compose also takes for the condition of a restart policy.
+pub(crate) fn condition(node: &mut Node, _: &mut Checker<'_>) -> Result<()> {
+    match node.text() {
+        "always" | "unless-stopped" => node.value = Value::Text("any".into()),
+        "no" => node.value = Value::Text("none".into()),
+        _ => {}
     }
     Ok(())
 }

@@ -200,14 +200,21 @@ fn spoil_each_key(shape: &Shape, lines: &[String], path: &str) -> usize {
     };
     let mut count = 0;
     for (key, shape) in keys.flat_map(|(names, shape)| names.split(' ').map(move |n| (n, shape))) {
+        let shape = if let Shape::StackOrCompose(of_stack, _) = shape { of_stack } else { shape };
         let (lines, path) = (below(&format!("{key}:")), format!("{path}.{key}"));
         let mut root =
             yaml::parse("f", &(lines.join("\n") + " [[a]]"), &mut Default::default()).unwrap();
         let (directory, warnings) = (Path::new("/"), &mut Vec::new());
         let budget = &mut Budget::default();
-        let result =
-            schema::Checker { directory, home: None, has_variables: false, warnings, budget }
-                .check(&mut root, &keys::FILE);
+        let result = schema::Checker {
+            is_compose: false,
+            directory,
+            home: None,
+            has_variables: false,
+            warnings,
+            budget,
+        }
+        .check(&mut root, &keys::FILE);
         assert_eq!(
             result.is_ok(),
             matches!(shape, Shape::Ignored(_) | Shape::Tolerated(_)),

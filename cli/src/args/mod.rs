@@ -4,6 +4,7 @@
 pub mod attachment;
 pub mod boolean;
 pub mod cluster;
+pub mod compose;
 pub mod connection;
 pub mod container;
 pub mod context;
@@ -107,6 +108,8 @@ pub enum Command {
     /// Manage stacks
     #[command(subcommand)]
     Stack(stack::StackCommand),
+    /// Run a Compose project on the cluster
+    Compose(compose::ComposeArgs),
     /// Run test clusters on this machine
     Lab(lab::LabArgs),
     /// Import the objects of another orchestrator

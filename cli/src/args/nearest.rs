@@ -1,17 +1,19 @@
 //! Hints for Docker's commands and flags that Weft does not have: the closest alternative.
 
 const BUILD: &str = "build the image with another program, then send it: weft image send IMAGE";
-const STACKS: &str = "weft stack deploy -c FILE NAME";
 const STOP: &str = "use weft stop CONTAINER and weft start CONTAINER";
 
 /// Group, commands, hint. Commands without a group are also those of `container`.
 const COMMANDS: &[(&str, &str, &str)] = &[
+    ("compose", "build", "weft compose up builds; with --plan it changes nothing"),
+    ("compose", "pull", "weft compose up --pull always"),
+    ("compose", "start stop", "weft compose up and weft compose down, which keeps the volumes"),
+    ("compose", "ls", "weft stack ls"),
     ("", "bake build builder buildx import", BUILD),
     ("image", "build import", BUILD),
     ("", "manifest scout trust", "weft pull IMAGE, then weft image inspect IMAGE"),
     ("", "search", "search on the registry's website, such as https://hub.docker.com"),
     ("volume", "update", "create another volume: weft volume create --opt K=V NAME"),
-    ("", "compose", STACKS),
     ("", "checkpoint", STOP),
     ("plugin", "create push", "pack and push it with Docker, then: weft plugin install NAME"),
     ("cluster", "recover", "weft cluster init --force-new-cluster"),

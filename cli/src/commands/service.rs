@@ -369,6 +369,18 @@ async fn change(
     }
 }
 
+/// Replaces the tasks of a service.
+pub(super) async fn restart(
+    client: &Client,
+    command: &str,
+    name: &str,
+    context: &mut Context<'_>,
+) -> Result<Target> {
+    let options = Options { force: true, refuse_if_stuck: true, pause_after: 0 };
+    let (before, after) = change(client, command, name, options, |_| Ok(()), context).await?;
+    Ok(Target::new(after, Some(&before), Goal::Converge))
+}
+
 async fn update(client: &Client, args: &ServiceUpdateArgs, context: &mut Context<'_>) -> Result {
     if args.rollback {
         if args.plan {

@@ -1,6 +1,7 @@
 //! `weft stack ...`
 
 mod build;
+pub mod compose;
 pub mod deploy;
 pub mod files;
 mod history;
@@ -36,7 +37,7 @@ pub async fn run(client: &Client, command: StackCommand, context: &mut Context<'
         StackCommand::Deploy(args) => {
             super::notices::hold(context);
             let (what, mut deployment) = ("stack deploy", files::deployment(&args, context)?);
-            build::build(client, &args, &mut deployment, context).await?;
+            build::build(client, args.builder, &args.flags, &mut deployment, context).await?;
             let deployed = deploy::deploy(client, what, deployment, &args.flags, context).await?;
             deployed.wait(client, what, &args.flags, context).await
         }

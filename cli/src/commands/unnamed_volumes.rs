@@ -29,11 +29,9 @@ pub(super) async fn of_specs(
         let pin = container.image_pin.as_ref();
         let key = (&container.image, pin.map(|pin| &pin.platforms));
         if let Entry::Vacant(new) = declared.entry(key) {
-            let is_remote = pin.is_some_and(|pin| !pin.digest.is_empty());
-            let name = ImageName::parse(&container.image).ok().filter(|_| is_remote);
-            let own =
-                name.and_then(|it| context.docker_config.as_ref()?.credentials(&it.host).ok()?);
-            new.insert(unnamed::declared(client, container, own.map(credentials::message)).await);
+            new.insert(
+                unnamed::declared(client, container, credentials_for(container, context)).await,
+            );
         }
         warn_of_loss(unnamed::warnings(&spec.name, &container.mounts, &declared[&key]), context)?;
     }
@@ -73,4 +71,14 @@ async fn of_tasks(
     });
     let tasks = lists.buffered(MAX_PARALLEL).concat().await;
     warn_of_loss(unnamed::of_tasks(client, tasks).await, context)
+}
+
+/// Returns the user's credentials for an image that is pinned to a registry.
+pub(super) fn credentials_for(
+    container: &v1::ContainerSpec,
+    context: &Context<'_>,
+) -> Option<v1::RegistryCredentials> {
+    container.image_pin.as_ref().filter(|pin| !pin.digest.is_empty())?;
+    let name = ImageName::parse(&container.image).ok()?;
+    context.docker_config.as_ref()?.credentials(&name.host).ok()?.map(credentials::message)
 }

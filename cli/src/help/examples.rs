@@ -58,6 +58,9 @@ pub const EXAMPLES: &[(&[&str], &str)] = &[
         "weft stack deploy -c stack.yml shop\n\
          weft stack deploy --plan -c stack.yml -c production.yml shop",
     ),
+    (&["compose up"], "weft compose up\nweft compose up --plan --pull always"),
+    (&["compose run"], "weft compose run web rails console"),
+    (&["stack rollback"], "weft stack rollback shop\nweft stack rollback --plan shop 7"),
     (&["stack ls"], "weft stack ls"),
     (&["stack ps"], "weft stack ps shop"),
     (&["stack services"], "weft stack services shop"),

@@ -9,6 +9,7 @@ use crate::{
     args::{
         Command,
         cluster::ClusterCommand,
+        compose::ComposeCommand,
         container::{ContainerCommand, Verb},
         device::DeviceCommand,
         image::{ImageCommand, ImageVerb},
@@ -54,6 +55,11 @@ impl IfClosed {
                 _ => Self::Finish,
             },
             Command::Service(ServiceCommand::Run(args)) if !args.command.is_empty() => Self::Linger,
+            Command::Compose(args) => match args.command {
+                ComposeCommand::Logs { .. } => Self::Stop,
+                ComposeCommand::Exec { .. } | ComposeCommand::Run { .. } => Self::Linger,
+                _ => Self::Finish,
+            },
             Command::Attach(args) if args.container.is_some() => Self::Linger,
             Command::Container(ContainerCommand::Attach(_)) => Self::Linger,
             Command::Top(_)

@@ -19,6 +19,11 @@ impl Converter<'_> {
             "command" => spec.args = node.texts(),
             "entrypoint" if node.items().is_empty() => spec.entrypoint = vec![String::new()],
             "entrypoint" => spec.entrypoint = node.texts(),
+            // Compose has no templates.
+            "environment" if self.project.is_compose => {
+                spec.env =
+                    environment(node).iter().map(|it| weft_model::stack::literal(it)).collect()
+            }
             "environment" => spec.env = environment(node),
             "hostname" => spec.hostname = text,
             "user" => spec.user = text,

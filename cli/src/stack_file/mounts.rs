@@ -52,6 +52,9 @@ impl Converter<'_> {
                 self.define_volume(&mut mount, volume)?;
             }
         }
+        if kind == "volume" && node.flag(SHARED) {
+            mount.volume_labels.insert(SHARED_LABEL.to_owned(), true.to_string());
+        }
         let copies = mount.volume_labels.iter().chain(&mount.volume_options);
         let size =
             copies.map(|(key, value)| size_of::<(String, String)>() + key.len() + value.len());

@@ -21,6 +21,9 @@ impl Converter<'_> {
         let none = Node::default();
         let mut networks: Vec<_> = service.entries_of("networks").collect();
         if let Some(mode) = service.get("network_mode") {
+            if self.project.is_compose && mode.text() != HOST {
+                return Vec::new();
+            }
             if mode.text() == HOST && networks.is_empty() && service.items_of("ports").is_empty() {
                 return vec![v1::NetworkAttachmentSpec { network: HOST.into(), aliases: vec![] }];
             }
@@ -42,6 +45,38 @@ impl Converter<'_> {
         let mut attachments: Vec<_> = networks.into_iter().map(attach).collect();
         attachments.sort_by(|a, b| a.network.cmp(&b.network));
         attachments
+    }
+
+    /// Applies the keys that only Compose has: fixed addresses, and the network of another service.
+    pub(super) fn namespace(&self, spec: &mut v1::ServiceSpec, service: &Node) -> Result<()> {
+        let keys = ["ipv4_address", "ipv6_address"];
+        let fixed = service
+            .entries_of("networks")
+            .flat_map(|(_, it)| keys.map(|key| it.get(key)))
+            .flatten();
+        for node in fixed.filter(|it| !it.text().is_empty()) {
+            spec.container
+                .get_or_insert_default()
+                .addresses
+                .push(node.parse(values::address)?.to_string());
+            spec.set_endpoint_mode(v1::EndpointMode::Dnsrr);
+            super::check(spec).map_err(|error| invalid(node, error))?;
+        }
+        let mode = service.get("network_mode").filter(|_| self.project.is_compose);
+        let Some((node, key)) = mode.and_then(|it| Some((it, it.text().strip_prefix("service:")?)))
+        else {
+            return Ok(());
+        };
+        let replicas = self
+            .definition("services", key)
+            .and_then(|it| it.get("scale").or(it.get("deploy").and_then(|it| it.get("replicas"))));
+        if replicas.is_some_and(|count| !matches!(count.text(), "0" | "1")) {
+            return Err(node.diagnostic(format!("needs a single replica of {key}")));
+        }
+        let owner = self.name("services", key);
+        spec.placement.get_or_insert_default().constraints.push(format!("service=={owner}"));
+        spec.container.get_or_insert_default().network_of = owner;
+        super::check(spec).map_err(|error| invalid(node, error))
     }
 
     /// Adds the networks; the services must have been added before.

@@ -45,6 +45,7 @@ impl Converter<'_> {
             self.deploy_key(&mut spec, key, node)?;
             validate(&spec, node)?;
         }
+        self.namespace(&mut spec, service)?;
         if let Some(image) = self.add_build(&spec.name, service)? {
             spec.labels.extend(self.stack.map(|_| (stack::IMAGE.into(), image.clone())));
             spec.container.get_or_insert_default().image = image;

@@ -30,7 +30,20 @@ pub async fn declared(
     let pin = spec.image_pin.clone().filter(|pin| pin.image == spec.image);
     let request = v1::ImageVolumesRequest { image: spec.image.clone(), pin, credentials };
     let answer = timeout(PATIENCE, client.service_images().list_volumes(request)).await;
-    answer.ok().and_then(Result::ok).map(|it| it.into_inner().paths).unwrap_or_default()
+    outside_of_configs(
+        spec,
+        answer.ok().and_then(Result::ok).map(|it| it.into_inner().paths).unwrap_or_default(),
+    )
+}
+
+/// Drops the declared paths at which a config has a directory, and a task therefore no volume.
+pub fn outside_of_configs(spec: &v1::ContainerSpec, mut paths: Vec<String>) -> Vec<String> {
+    paths.retain(|path| {
+        spec.configs
+            .iter()
+            .all(|it| !it.target.starts_with('/') || !Path::new(path).starts_with(&it.target))
+    });
+    paths
 }
 
 /// Returns the warnings for a container with these mounts, whose image declares these paths.

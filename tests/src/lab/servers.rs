@@ -69,7 +69,7 @@ impl Laptop {
         self.sh(&format!("strip -o bin/weft '{}'", program.display())).ok();
     }
 
-    fn command(&self, script: &str) -> Command {
+    pub fn command(&self, script: &str) -> Command {
         let mut command = self.host.command(&["sh", "-ec", &format!("cd; {script}")]);
         let path = format!("{}/bin:/usr/sbin:/usr/bin:/sbin:/bin", self.home.display());
         command.env_clear().env("HOME", &self.home).env("PATH", path);

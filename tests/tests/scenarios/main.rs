@@ -13,6 +13,7 @@ mod cloud_stack;
 mod cluster;
 mod cluster_up;
 mod cluster_upgrade;
+mod compose;
 mod contacts;
 mod containers;
 mod credentials;

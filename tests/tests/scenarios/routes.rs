@@ -145,6 +145,35 @@ fn own_certificates_paths_and_mistakes() {
     deploy(&lab, &format!("'{SHOP}/api:80'"), "").refused(1, &["it leads to service api"]);
     assert_eq!(weft(&lab, "route ls").ok(), before);
 
+    let logins = |verb: &str, text: &str| {
+        fs::write(ca.file("logins"), text).unwrap();
+        weft(&lab, &format!("secret {verb} logins {}", ca.file("logins")))
+    };
+    logins("create", "\u{feff}me:first\r\n").ok();
+    weft(&lab, "route create --no-tls --basic-auth logins a.test api:80")
+        .refused(1, &["in the clear"]);
+    weft(&lab, "route create --redirect a.test/x a.test api:80").refused(1, &["itself"]);
+    weft(
+        &lab,
+        &format!("route create -d --basic-auth logins --allow 192.0.2.7 {SHOP}/admin api:80"),
+    )
+    .ok();
+    weft(
+        &lab,
+        &format!("route create -d --certificate shop_tls --redirect {SHOP} www.example.test"),
+    )
+    .ok();
+    answers(&lab, old, node, "-L https://www.example.test/admin", "may not use");
+    weft(&lab, "cluster update --trusted-proxy 10.99.0.0/24").ok();
+    let proxied =
+        format!("-u me:first -H X-Forwarded-For:192.0.2.7 -H X-Forwarded-Proto:https {SHOP}/admin");
+    answers(&lab, old, node, &proxied, "api 192.0.2.7");
+    logins("update", "me:$apr1$salt$hash").refused(1, &["a hash"]);
+    logins("update", "me:second").ok();
+    answers(&lab, old, node, &proxied, "password");
+    weft(&lab, "secret rm logins").refused(1, &["in use"]);
+    weft(&lab, &format!("route rm {SHOP}/admin www.example.test")).ok();
+
     // An expired certificate replaces no valid one. For a new host it is reported.
     let (key, past) = (ca.file("old.key"), ca.file("past.pem"));
     lab.outside(&format!("openssl x509 -in {old} -signkey {key} -days 0 -out {past}")).ok();

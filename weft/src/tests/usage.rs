@@ -446,8 +446,6 @@ fn unsupported_docker_features_have_exit_code_125() {
         ("container run --runtime kata rootfs:/ sh", "unsupported: --runtime"),
         ("create --userns auto rootfs:/ sh", "unsupported: --userns auto"),
         ("run -v data:/data:rshared rootfs:/ sh", "unsupported: rshared"),
-        ("compose up -d", "weft: unsupported: compose\nhint: weft stack deploy"),
-        ("compose up", "unsupported: compose\nhint: weft stack deploy"),
         ("import root.tar web", "unsupported: import\nhint: build the image"),
         ("pull -a nginx", "unsupported: -a\nhint: weft pull IMAGE:TAG"),
         ("image rm --no-prune nginx", "unsupported: --no-prune"),

@@ -80,8 +80,12 @@ async fn export(what: &str, image: &str, from: Option<Source>) -> Result<(&'stat
     let wanted = |source| from.is_none_or(|from| from == source);
     let mut answers = Vec::new();
     for tool in Tool::ALL.into_iter().filter(|tool| wanted(Source::from(*tool))) {
-        match tool.find(image).await {
-            Ok(id) => {
+        let found = async {
+            let tool = tool.identify().await?;
+            tool.find(image).await.map(|id| (tool, id))
+        };
+        match found.await {
+            Ok((tool, id)) => {
                 let archive =
                     tool.save(&id).await.map_err(|error| CliError::refused(what, error))?;
                 return Ok((tool.name(), archive));

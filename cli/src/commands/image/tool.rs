@@ -3,6 +3,7 @@
 use std::{
     fs::{self, File},
     io::{self, Seek as _, Write as _},
+    path::PathBuf,
     process::Stdio,
 };
 
@@ -30,25 +31,63 @@ impl Tool {
         }
     }
 
-    /// Fails if the program is missing, or if its daemon does not answer.
-    pub async fn check(self) -> io::Result<()> {
-        self.run(self.command().arg("version")).await.map(drop)
+    /// Asks the program what it is. Fails if it is missing, or if its daemon does not answer.
+    pub async fn identify(self) -> io::Result<Builder> {
+        let named = Builder { program: self, kind: self };
+        let version = named.run(named.command().arg("version")).await?;
+        // Several distributions install Podman under the name of Docker.
+        let client = version.lines().next().unwrap_or_default();
+        Ok(if client.contains("Podman") { Builder { kind: Self::Podman, ..named } } else { named })
+    }
+}
+
+#[derive(Clone, Copy)]
+pub struct Builder {
+    program: Tool,
+    kind: Tool,
+}
+
+impl Builder {
+    pub fn name(self) -> &'static str {
+        self.program.name()
+    }
+
+    /// Returns the output of a command of Docker; empty for other programs, and if it fails.
+    async fn ask_docker(self, args: &[&str]) -> String {
+        match self.kind {
+            Tool::Docker => self.run(self.command().args(args)).await.unwrap_or_default(),
+            Tool::Podman | Tool::Buildah => String::new(),
+        }
+    }
+
+    /// Returns the directory for the program's files if it is a snap, which may not use our /tmp.
+    async fn snap_directory(self) -> Option<PathBuf> {
+        let directory = std::env::home_dir()?.join("snap/docker/common");
+        let is_snap = async || {
+            self.ask_docker(&["info", "--format={{.DockerRootDir}}"])
+                .await
+                .starts_with("/var/snap/")
+        };
+        (directory.is_dir() && is_snap().await).then_some(directory)
     }
 
     /// Returns the ID of an image. A name without a tag would save all its tags.
     pub async fn find(self, image: &str) -> io::Result<String> {
-        let id = if self == Self::Buildah { "{{.FromImageID}}" } else { "{{.Id}}" };
+        let id = if self.kind == Tool::Buildah { "{{.FromImageID}}" } else { "{{.Id}}" };
         self.run(self.command().args(["inspect", "--type=image", "--format", id, image])).await
     }
 
     pub async fn save(self, id: &str) -> io::Result<File> {
-        let (archive, mut command) = (scratch()?, self.command());
+        let (archive, mut command) = (
+            self.snap_directory().await.map_or_else(scratch, tempfile::tempfile_in)?,
+            self.command(),
+        );
         // Docker's containerd store needs the algorithm, and the others print IDs without it.
-        let id = if self == Self::Docker { id } else { id.trim_start_matches("sha256:") };
-        match self {
-            Self::Docker => command.args(["save", id]),
-            Self::Podman => command.args(["save", "--quiet", id]),
-            Self::Buildah => command.args(["push", "--quiet", id, "docker-archive:/dev/stdout"]),
+        let id = if self.kind == Tool::Docker { id } else { id.trim_start_matches("sha256:") };
+        match self.kind {
+            Tool::Docker => command.args(["save", id]),
+            Tool::Podman => command.args(["save", "--quiet", id]),
+            Tool::Buildah => command.args(["push", "--quiet", id, "docker-archive:/dev/stdout"]),
         };
         self.run(command.stdout(archive.try_clone()?)).await.map(|_| archive)
     }
@@ -60,12 +99,19 @@ impl Tool {
         platform: Option<&str>,
         quiet: bool,
     ) -> io::Result<String> {
-        let (dir, mut command) = (tempfile::tempdir()?, self.command());
+        let (dir, mut command) = (
+            self.snap_directory().await.map_or_else(tempfile::tempdir, tempfile::tempdir_in)?,
+            self.command(),
+        );
         let id = dir.path().join("id");
         command.args(["build", "--tag", &build.image, "--iidfile"]).arg(&id);
-        if self != Self::Docker {
+        if self.kind != Tool::Docker {
             // The OCI format has no HEALTHCHECK, and Buildah would merge all steps into one layer.
             command.args(["--format=docker", "--layers"]);
+        }
+        // A builder of Buildx in a container would keep the image in its cache.
+        if self.ask_docker(&["build", "--help"]).await.contains("--load") {
+            command.arg("--load");
         }
         if let Some(text) = &build.inline {
             let mut file = tempfile::tempfile()?;

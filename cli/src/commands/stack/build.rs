@@ -4,15 +4,18 @@ use std::collections::BTreeMap;
 
 use weft_client::Client;
 use weft_image::{archive::Packed, config::ImageConfig, json, name::ImageName, platform::Platform};
-use weft_operations::volumes::unnamed;
+use weft_operations::volumes::unnamed::outside_of_configs;
+
 use weft_proto::v1;
 
 use crate::{
-    args::{image::Tool, stack::StackDeployArgs},
+    args::{image::Tool, stack::DeployFlags},
     commands::{
         Context,
-        image::{destination::Destination, tool::scratch},
-        notices::warn_of_loss,
+        image::{
+            destination::Destination,
+            tool::{Builder, scratch},
+        },
     },
     error::{CliError, Result},
     stack_file::{Build, Deployment},
@@ -20,14 +23,15 @@ use crate::{
 
 pub(super) async fn build(
     client: &Client,
-    args: &StackDeployArgs,
+    builder: Option<Tool>,
+    flags: &DeployFlags,
     deployment: &mut Deployment,
     context: &mut Context<'_>,
 ) -> Result {
     if deployment.builds.is_empty() {
         return Ok(());
     }
-    let (tool, quiet) = (choose(args.builder).await?, args.flags.wait.quiet);
+    let (tool, quiet) = (choose(builder).await?, flags.wait.quiet);
     let mut to = Destination::of(client, "stack deploy", quiet).await?;
     to.built = true;
     // Nothing is sent before all builds have succeeded.
@@ -41,7 +45,7 @@ pub(super) async fn build(
             built.insert(build, (service, images));
         }
     }
-    if !args.flags.plan {
+    if !flags.plan {
         for (service, images) in built.values() {
             for image in images {
                 let sent = to.send(&format!("send {service}"), image, context).await?;
@@ -60,8 +64,11 @@ pub(super) async fn build(
         for config in
             built[build].1.iter().flat_map(|it| json::from_slice::<ImageConfig>(&it.config))
         {
-            let declared = Vec::from_iter(config.config.volumes.into_keys());
-            warn_of_loss(unnamed::warnings(&spec.name, &container.mounts, &declared), context)?;
+            deployment
+                .declared
+                .entry(spec.name.clone())
+                .or_default()
+                .extend(outside_of_configs(container, config.config.volumes.into_keys().collect()));
         }
         let ids = built[build].1.iter().map(|it| (it.platform.to_string(), it.id().to_string()));
         let (image, platforms) = (container.image.clone(), ids.collect());
@@ -70,11 +77,11 @@ pub(super) async fn build(
     Ok(())
 }
 
-async fn choose(wanted: Option<Tool>) -> Result<Tool> {
+async fn choose(wanted: Option<Tool>) -> Result<Builder> {
     let mut answers = Vec::new();
     for tool in Tool::ALL.into_iter().filter(|tool| wanted.is_none_or(|wanted| wanted == *tool)) {
-        match tool.check().await {
-            Ok(()) => return Ok(tool),
+        match tool.identify().await {
+            Ok(tool) => return Ok(tool),
             Err(error) => answers.push(error.to_string()),
         }
     }
@@ -85,7 +92,7 @@ async fn choose(wanted: Option<Tool>) -> Result<Tool> {
 
 /// Returns an image for each platform. A name refers to one image, so only the first gets it.
 async fn images(
-    tool: Tool,
+    tool: Builder,
     build: &Build,
     to: &Destination<'_>,
     quiet: bool,

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, btree_map::Entry};
 use weft_client::{Client, request_id, retry};
 use weft_docker_types::text::escape::one_line;
 use weft_model::stack;
+use weft_operations::volumes::unnamed;
 use weft_proto::v1::{self, StackAction};
 
 use super::{print_made, remove, stack_of};
@@ -24,7 +25,7 @@ use crate::{
     stack_file::Deployment,
 };
 
-type Services = BTreeMap<String, v1::Service>;
+pub(super) type Services = BTreeMap<String, v1::Service>;
 
 pub async fn deploy(
     client: &Client,
@@ -33,9 +34,31 @@ pub async fn deploy(
     flags: &DeployFlags,
     context: &mut Context<'_>,
 ) -> Result<Deployed> {
-    let mut request = std::mem::take(&mut deployment.request);
     let before = services(client, what).await?;
-    pin_images(client, &mut request.services, &before, &deployment.unbuilt, flags, context).await?;
+    pin_images(client, &mut deployment, &before, flags, context).await?;
+    send(client, what, deployment, before, flags, context).await
+}
+
+/// Like [`deploy`], with images that are pinned.
+pub(super) async fn send(
+    client: &Client,
+    what: &str,
+    mut deployment: Deployment,
+    before: Services,
+    flags: &DeployFlags,
+    context: &mut Context<'_>,
+) -> Result<Deployed> {
+    let mut request = std::mem::take(&mut deployment.request);
+    for spec in &request.services {
+        if let Some((container, paths)) =
+            spec.container.as_ref().zip(deployment.declared.get(&spec.name))
+        {
+            notices::warn_of_loss(
+                unnamed::warnings(&spec.name, &container.mounts, paths),
+                context,
+            )?;
+        }
+    }
     let touched = before.iter().filter(|(name, service)| {
         request.services.iter().any(|spec| spec.name == **name)
             || stack_of(service) == Some(&request.prune)
@@ -115,7 +138,7 @@ impl Deployed {
     }
 }
 
-async fn services(client: &Client, what: &str) -> Result<Services> {
+pub(super) async fn services(client: &Client, what: &str) -> Result<Services> {
     let all = service::all(client, what).await?.into_iter();
     Ok(all.filter_map(|service| Some((service.spec.as_ref()?.name.clone(), service))).collect())
 }
@@ -130,20 +153,19 @@ fn in_start_order(name: &str, rest: &mut Services, ordered: &mut Vec<(String, v1
 }
 
 /// Looks up each image once, so that services with the same image get the same digest.
-async fn pin_images(
+pub(super) async fn pin_images(
     client: &Client,
-    specs: &mut [v1::ServiceSpec],
+    deployment: &mut Deployment,
     before: &Services,
-    unbuilt: &[String],
     flags: &DeployFlags,
     context: &mut Context<'_>,
 ) -> Result {
     let mut pins = BTreeMap::new();
-    for spec in specs {
+    for spec in &mut deployment.request.services {
         let image = pin::image_of(spec).to_owned();
         let old = before.get(&spec.name).and_then(|old| old.spec.as_ref()).map(pin::image_of);
         // No registry is asked for a name that the user has not chosen.
-        let is_unbuilt = unbuilt.contains(&spec.name);
+        let is_unbuilt = deployment.unbuilt.contains(&spec.name);
         if is_unbuilt && old != Some(image.as_str()) {
             let error = CliError::refused(&spec.name, "the service has no image yet");
             return Err(error.or_hint("add --build, or give the service an `image`"));

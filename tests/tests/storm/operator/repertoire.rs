@@ -20,6 +20,7 @@ pub type Lines = &'static [(u32, &'static str)];
 /// Each has one value in a line.
 pub const VARIABLES: &[(&str, &str)] = &[
     ("$deploy", "weft stack deploy --prune $wait -c stack.yml shop"),
+    ("$compose", "weft compose -f stack.yml -p shop"),
     ("$wait", "{|--detach}"),
     ("$volume", "{data|data|files}"),
     ("$ledger", "{@db|store}"),
@@ -79,6 +80,8 @@ const STACKS: Lines = &[
     (2, "edit release $part {stop|start}-first; $deploy"),
     (1, "weft stack rm {--detach||} shop; $deploy"),
     (1, "weft stack deploy $wait -c stack.yml shop"),
+    (1, "{$compose down|edit release $part stop-first}; $compose up --remove-orphans $wait"),
+    (1, "$compose {restart|exec $wait web true|run --entrypoint true web}"),
     (
         2,
         "edit {release $part stop-first|rename $part}; $deploy; weft stack rollback $wait shop {||1}",
@@ -224,7 +227,7 @@ pub const EXCUSED: &[(&str, &str)] = &[
     (
         "it changes nothing in a daemon",
         "* ls, * inspect, * ps, * logs, * stats, * top, * events, * info, * diff, * export, * history, \
-         * port, * save, * wait, completion, container attach, doctor, images, man, node links, \
+         * port, * save, * wait, completion, compose config, container attach, doctor, images, man, node links, \
          port-forward, stack config, stack services, system df, system dial-stdio, trace, ui, version, \
          volume moves",
     ),

@@ -1,0 +1,194 @@
+//! `weft compose ...`
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand, ValueEnum};
+use weft_docker_types::values;
+
+use super::{
+    ListArgs,
+    image::Tool,
+    service::{OneOffFlags, TaskLogFlags},
+    stack::stack_name,
+};
+
+#[derive(Debug, Args)]
+pub struct ComposeArgs {
+    #[command(flatten)]
+    pub project: ProjectFlags,
+    #[command(subcommand)]
+    pub command: ComposeCommand,
+}
+
+#[derive(Debug, Clone, Args)]
+pub struct ProjectFlags {
+    /// Compose file; later files override earlier ones [default: compose.yaml and its override]
+    #[arg(short, long)]
+    pub file: Vec<PathBuf>,
+    /// Name of the project and its stack [default: `name` in the file, or its directory]
+    #[arg(short, long, value_name = "NAME", value_parser = stack_name)]
+    pub project_name: Option<String>,
+    /// Start of relative paths [default: the directory of the first file]
+    #[arg(long, value_name = "DIR")]
+    pub project_directory: Option<PathBuf>,
+    /// File with the values of variables [default: .env]
+    #[arg(long, value_name = "FILE")]
+    pub env_file: Vec<PathBuf>,
+    /// Include the services of a profile
+    #[arg(long, value_name = "NAME")]
+    pub profile: Vec<String>,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum ComposeCommand {
+    /// Build and deploy the project, and wait for its services
+    Up(UpArgs),
+    /// Remove the services, networks, secrets and configs of the project
+    Down {
+        /// Also delete its volumes, except external ones and those of relative directories
+        #[arg(short, long)]
+        volumes: bool,
+        /// Has no effect: all services are removed
+        #[arg(long, hide = true)]
+        remove_orphans: bool,
+    },
+    /// List the tasks of the project
+    Ps {
+        /// Also list the tasks that have ended
+        #[arg(short, long)]
+        all: bool,
+        #[command(flatten)]
+        list: ListArgs,
+        #[arg(value_name = "SERVICE")]
+        services: Vec<String>,
+    },
+    /// Show the logs of services
+    Logs {
+        #[command(flatten)]
+        flags: TaskLogFlags,
+        /// Like --raw
+        #[arg(long, hide = true)]
+        no_log_prefix: bool,
+        /// Has no effect
+        #[arg(long, hide = true)]
+        no_color: bool,
+        #[arg(value_name = "SERVICE")]
+        services: Vec<String>,
+    },
+    /// Run a command in a running task of a service
+    Exec {
+        /// Run the command in the background
+        #[arg(short, long)]
+        detach: bool,
+        /// Slot of the task
+        #[arg(long, value_name = "N")]
+        index: Option<u32>,
+        #[command(flatten)]
+        line: CommandLine,
+    },
+    /// Run a one-off command in a new task of a service
+    Run {
+        /// Has no effect: the task is always removed
+        #[arg(long, hide = true)]
+        rm: bool,
+        /// Do not deploy the services that it depends on
+        #[arg(long)]
+        no_deps: bool,
+        #[command(flatten)]
+        line: CommandLine,
+    },
+    /// Replace the tasks of services [default: all but jobs]
+    Restart {
+        #[arg(value_name = "SERVICE")]
+        services: Vec<String>,
+    },
+    /// Check and merge the files, and print the result
+    Config {
+        /// Only check the files
+        #[arg(short, long)]
+        quiet: bool,
+        /// Print only the names of the services
+        #[arg(long)]
+        services: bool,
+    },
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
+pub enum Pull {
+    Always,
+    #[default]
+    Missing,
+    Never,
+}
+
+#[derive(Debug, Default, Args)]
+pub struct UpArgs {
+    /// Has no effect: the command never follows the logs
+    #[arg(short, long)]
+    pub detach: bool,
+    /// Has no effect: this is the default
+    #[arg(long, hide = true)]
+    pub wait: bool,
+    /// Exit immediately instead of waiting for the services
+    #[arg(long, conflicts_with = "wait")]
+    pub no_wait: bool,
+    /// Has no effect: this is the default
+    #[arg(long, hide = true)]
+    pub build: bool,
+    /// Keep the images of the last build
+    #[arg(long, conflicts_with = "build")]
+    pub no_build: bool,
+    /// Program that builds [default: the first that works]
+    #[arg(long, value_name = "PROGRAM", ignore_case = true)]
+    pub builder: Option<Tool>,
+    /// When to look up what the tag of an image refers to
+    #[arg(long, value_enum, value_name = "WHEN", default_value = "missing")]
+    pub pull: Pull,
+    /// Send registry credentials to the nodes
+    #[arg(long)]
+    pub with_registry_auth: bool,
+    /// Remove the services, networks, secrets and configs that the files no longer have
+    #[arg(long, conflicts_with = "services")]
+    pub remove_orphans: bool,
+    /// Do not deploy the services that the named ones depend on
+    #[arg(long)]
+    pub no_deps: bool,
+    /// Number of replicas of a service, instead of that in the file
+    #[arg(long, value_name = "SERVICE=N", value_parser = scale)]
+    pub scale: Vec<(String, u32)>,
+    /// Pause the update after this many tasks of each service
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    pub pause_after: Option<u32>,
+    /// Show what would change, and change nothing
+    #[arg(long, visible_alias = "dry-run")]
+    pub plan: bool,
+    /// Suppress progress output
+    #[arg(short, long)]
+    pub quiet: bool,
+    /// Services to deploy [default: all]
+    #[arg(value_name = "SERVICE")]
+    pub services: Vec<String>,
+}
+
+fn scale(text: &str) -> Result<(String, u32), String> {
+    let (service, count) = values::key_value(text)?;
+    Ok((service, values::replicas(&count)?))
+}
+
+#[derive(Debug, Args)]
+pub struct CommandLine {
+    /// Allocate no terminal, even if standard input and output are one
+    #[arg(short = 'T', long, alias = "no-TTY")]
+    pub no_tty: bool,
+    /// Has no effect: this is the default
+    #[arg(short, long, hide = true)]
+    pub interactive: bool,
+    /// Has no effect: this is the default
+    #[arg(short, long, hide = true)]
+    pub tty: bool,
+    #[command(flatten)]
+    pub flags: OneOffFlags,
+    /// The service, followed by the command and its arguments
+    #[arg(required = true, trailing_var_arg = true, value_name = "SERVICE [COMMAND]")]
+    pub words: Vec<String>,
+}
