@@ -1,4 +1,4 @@
-//! Which nodes this one reaches, and what follows from that. Does no I/O.
+//! Judges the links to other nodes by their probes. Does no I/O.
 //!
 //! Time is counted in rounds of probes, so that a stalled daemon does not blame the other node.
 
@@ -36,17 +36,17 @@ pub struct LinkId {
     pub encrypted: bool,
 }
 
-/// The best comes first.
+/// The state of a link, from best to worst.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Health {
     #[default]
     Sound,
-    /// It answers, but was broken a moment ago.
+    /// The peer answers, but the link was broken a moment ago.
     Recovering,
     Broken,
 }
 
-/// What the probes of one link have shown.
+/// The results of one link's probes.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Link {
     pub address: Option<IpAddr>,
@@ -147,7 +147,7 @@ pub struct Reach {
     pub detours: BTreeMap<NodeId, Detour>,
 }
 
-/// What the data plane and the managers need of [`Reach`]. Empty while all is well.
+/// The part of [`Reach`] for the data plane and the managers. Empty while all is well.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Steering {
     pub avoided: BTreeMap<LinkId, Health>,

@@ -1,6 +1,6 @@
 //! ARP requests and neighbour solicitations for members of an overlay on other nodes.
 //!
-//! They take the path of the network's traffic, no policy filters them, and the kernel answers them
+//! Probes take the path of the network's traffic, no policy filters them, and the kernel answers them
 //! whatever the state and release of its daemon.
 
 use std::io::{self, IoSliceMut};
