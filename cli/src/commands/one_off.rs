@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use tokio::time::{sleep, timeout};
 use weft_client::{Client, call, pages, request_id};
 use weft_docker_types::{
     json::task::{pull_progress, state_of},
@@ -21,9 +22,11 @@ use crate::{
     error::{CliError, Result},
 };
 
+/// The exit codes of a container whose command could not be run.
+const NOT_STARTED: std::ops::RangeInclusive<u8> = 125..=128;
 const POLL: Duration = Duration::from_millis(100);
-/// Time for which a task may find no node.
-const PLACED_WITHIN: Duration = Duration::from_secs(5);
+/// Time for a task to find a node, and for the report of its end.
+const PATIENCE: Duration = Duration::from_secs(5);
 /// Time from the end of a pull until the container accepts its client.
 const READY_WITHIN: Duration = Duration::from_secs(60);
 
@@ -73,15 +76,13 @@ async fn attend(
 ) -> Result<u8> {
     let (mut since, mut broken) = (Instant::now(), None);
     loop {
-        let request = v1::ListTasksRequest { service: job.to_owned(), ..Default::default() };
-        let mut tasks: Vec<v1::Task> = pages!(client, what, tasks, request)?;
-        let task = tasks.pop().unwrap_or_default();
+        let task = task_of(client, what, job).await?;
         if state_of(&task) > TaskState::Running {
             return Err(CliError::refused(what, end_reason(&task)));
         }
         let stuck =
             task.stuck.clone().map(|it| CliError::refused(what, it.reason).or_hint(it.hint));
-        if since.elapsed() > PLACED_WITHIN
+        if since.elapsed() > PATIENCE
             && let Some(error) = broken.take().or(stuck)
         {
             return Err(error);
@@ -92,7 +93,15 @@ async fn attend(
         if broken.is_none() && !task.node_id.is_empty() {
             match attached::open(&client.on_node(&task.node_id), &task.id, streams.clone()).await {
                 Ok(session) => match session.forward("service run", context).await {
-                    Ok(end) => return Ok(end.code()),
+                    Ok(end) => {
+                        if NOT_STARTED.contains(&end.code())
+                            && let Ok(Some(why)) =
+                                timeout(PATIENCE, why_not_started(client, what, job)).await
+                        {
+                            CliError::refused(what, why).report(context.err);
+                        }
+                        return Ok(end.code());
+                    }
                     Err(error) if error.is_closed_output() => return Err(error),
                     // The task's report may soon tell why.
                     Err(error) => (since, broken) = (Instant::now(), Some(error)),
@@ -102,6 +111,23 @@ async fn attend(
                 Err(_) => {}
             }
         }
-        tokio::time::sleep(POLL).await;
+        sleep(POLL).await;
+    }
+}
+
+async fn task_of(client: &Client, what: &str, job: &str) -> Result<v1::Task> {
+    let request = v1::ListTasksRequest { service: job.to_owned(), ..Default::default() };
+    let mut tasks: Vec<v1::Task> = pages!(client, what, tasks, request)?;
+    Ok(tasks.pop().unwrap_or_default())
+}
+
+/// Waits for the report of the task's end. Returns its error if the command has never run.
+async fn why_not_started(client: &Client, what: &str, job: &str) -> Option<String> {
+    loop {
+        let task = task_of(client, what, job).await.ok()?;
+        if state_of(&task) >= TaskState::Running {
+            return task.started_at.is_none().then(|| end_reason(&task));
+        }
+        sleep(POLL).await;
     }
 }

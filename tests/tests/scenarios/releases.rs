@@ -79,7 +79,7 @@ fn one_off_command_counts_as_its_service_and_ends_with_its_client() {
     let output = host.sh(&format!("echo in | {run} -i -e A={{{{b}}}} s_web -- sh -c '{script}'"));
     assert_eq!((output.code, &*output.stdout), (7, "in\n{{b}}\n1"), "{output}");
     assert_eq!(host.cli("service run s_web -- nothing").code, 127);
-    host.cli("service run -u nobody s_web -- true").refused(125, &["nobody"]);
+    host.cli("service run -u nobody s_web -- true").refused(126, &["nobody"]);
     let services = || host.cli("service ls --format {{.Name}}");
     assert_eq!(services().ok(), "s_web");
 

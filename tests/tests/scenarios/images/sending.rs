@@ -230,13 +230,19 @@ fn builds_are_collected_and_the_last_needed_copy_stays() {
     lab.found(1, 1);
     let laptop = Laptop::new(&lab);
     laptop.write("app/Dockerfile", "FROM scratch\nCOPY version /");
-    laptop.write("s.yml", "services: {web: {build: app, image: 'app:$TAG', scale: 0}}");
+    laptop.write(
+        "s.yml",
+        "services: {web: {build: app, image: 'app:$TAG', hostname: h$R, scale: 0}}",
+    );
     let deploy = "echo $n >app/version; TAG=$n weft stack deploy -d --build -c s.yml s";
-    laptop.sh(&format!("for n in 1 2 3; do {deploy}; done")).ok();
+    laptop.sh(&format!("n=1; for R in $(seq 10); do export R; {deploy}; n=2; done")).ok();
     let tags = |host: &Host| {
         let list = host.cli("images --format {{.Tag}}").ok();
         Vec::from_iter(BTreeSet::from_iter(list.lines())).join(" ")
     };
+    worker.cli("image prune -af").ok();
+    assert_eq!(tags(worker), "1 2", "the history has ten releases");
+    laptop.sh(&format!("export n=3 R=11; {deploy}")).ok();
     worker.sh(&format!("cd {store}; touch -d '-1 hour' images/*; fallocate -l 18m fill")).ok();
     worker.restart();
     eventually("the oldest build is removed", TIMEOUT * 3, || {
