@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use weft_model::{
     Command, Desired, NodeId, Service, State, Task, TaskId,
-    object::{VolumeBinding, VolumeMark, VolumeStage},
+    object::{MoveStage, VolumeBinding, VolumeMark, VolumeStage},
 };
 
 use crate::volumes::sharing::is_one_of_several;
@@ -50,6 +50,7 @@ pub(crate) fn run(draft: &mut Draft) {
     }
     if draft.scope.is_none() {
         follow_rejoined_nodes(draft);
+        catch_up(draft);
     }
     let mut services = draft.services();
     services.retain(|service| !service.spec.container.mounts.is_empty());
@@ -100,6 +101,25 @@ fn follow_rejoined_nodes(draft: &mut Draft) {
             state.nodes().map(|node| (node.id, node.description.volumes.generation(&name)));
         let having: Vec<_> = having.filter(|(_, it)| *it == Some(mark.generation)).collect();
         if let [(node, _)] = having[..] {
+            draft.decide(Command::BindVolume { name, node, mark, markers: BTreeSet::new() });
+        }
+    }
+}
+
+/// Raises a restored binding to the generation on its node's disk. A move numbers its copy after the
+/// binding, so the copy that it leaves behind would otherwise pass for the newer one.
+fn catch_up(draft: &mut Draft) {
+    let state = draft.state().clone();
+    for binding in state.bindings().filter(|it| it.mark.stage == VolumeStage::Marked) {
+        let (name, node) = (&binding.name, binding.node);
+        let on_disk = state.node(node).and_then(|it| it.description.volumes.generation(name));
+        // Until a copy has arrived, the node reports the one that it replaces.
+        let mut arriving = state.moves().filter(|it| it.stage == MoveStage::Switched);
+        if let Some(generation) = on_disk.filter(|it| *it > binding.mark.generation)
+            && !arriving.any(|it| it.spec.volumes.contains_key(name))
+            && forks::doubt(&state, binding).is_none()
+        {
+            let (name, mark) = (name.clone(), VolumeMark { generation, ..binding.mark });
             draft.decide(Command::BindVolume { name, node, mark, markers: BTreeSet::new() });
         }
     }

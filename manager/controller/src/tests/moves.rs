@@ -64,6 +64,15 @@ fn volumes_and_services_that_are_tied_together_move_together() {
 }
 
 #[test]
+fn moved_copy_is_newer_than_a_source_that_is_ahead_of_its_binding() {
+    let mut world = World::running(2, 1, mounting(&["data"]));
+    super::volumes::report_copy(&mut world, 1, "data", 5_000);
+    world.settle();
+    let id = start(&mut world, "data", 2).unwrap();
+    assert!(world.state.volume_move(id).unwrap().generation > 5_000);
+}
+
+#[test]
 fn target_needs_room_for_all_tasks_at_once() {
     let mut world = World::new(2, "10.0.0.0/24");
     world.describe(1, |node| node.memory = 4 << 30);
