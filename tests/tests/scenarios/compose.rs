@@ -66,6 +66,9 @@ volumes: {named: }
     sh(&lab, "head -c 1M /dev/urandom >site/big; weft compose up")
         .refused(1, &["./site", "900 KiB", "COPY"]);
     sh(&lab, "rm site/big; weft compose logs none").refused(1, &["no such service"]);
+    sh(&lab, "echo 'volumes: {named: {external: true, name: myapp_named}}' >keep.yaml").ok();
+    sh(&lab, "weft compose -f compose.yaml -f keep.yaml down -v >&2; weft volume ls")
+        .prints(&["myapp_named"]);
     sh(&lab, "weft compose down -v").prints(&["Removing volume myapp_named"]);
     assert_eq!(sh(&lab, "weft compose up >&2; weft compose exec c cat /u/x").ok(), "kept");
 }

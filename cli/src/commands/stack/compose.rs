@@ -33,9 +33,7 @@ pub async fn run(client: &Client, args: ComposeArgs, context: &mut Context<'_>) 
     match args.command {
         ComposeCommand::Config { quiet, services } => config(project, quiet, services, context),
         ComposeCommand::Up(args) => Box::pin(up::run(client, project, &args, &[], context)).await,
-        ComposeCommand::Down { volumes, .. } => {
-            down::run(client, project::name(project)?, volumes, context).await
-        }
+        ComposeCommand::Down { volumes, .. } => down::run(client, project, volumes, context).await,
         ComposeCommand::Ps { all, list, services } => {
             let mut tasks = Vec::new();
             for spec in deployed(client, project, &services).await? {

@@ -7,9 +7,9 @@ use weft_model::stack;
 use weft_operations::volumes::cluster;
 use weft_proto::v1;
 
-use super::mounts::DIRECTORY;
+use super::{mounts::DIRECTORY, project};
 use crate::{
-    args::stack::StackRmArgs,
+    args::{compose::ProjectFlags, stack::StackRmArgs},
     commands::{Context, notices::print_notices, stack::remove},
     error::{CliError, Result},
 };
@@ -21,10 +21,19 @@ const POLL: Duration = Duration::from_millis(200);
 
 pub(super) async fn run(
     client: &Client,
-    project: String,
+    flags: &ProjectFlags,
     volumes: bool,
     context: &mut Context<'_>,
 ) -> Result {
+    // A volume keeps the project's label when the files later declare it external.
+    let (project, external) = if volumes {
+        let loaded = project::load(flags, &[], &mut Vec::new())?;
+        let external = loaded.file.root.entries_of("volumes").filter(|it| it.1.flag("external"));
+        let names = external.map(|(key, it)| it.get("name").map_or(key, |it| it.text()).to_owned());
+        (loaded.name, names.collect())
+    } else {
+        (project::name(flags)?, Vec::new())
+    };
     remove::stacks(client, &StackRmArgs { stacks: vec![project.clone()], detach: false }, context)
         .await?;
     if !volumes {
@@ -36,6 +45,7 @@ pub(super) async fn run(
     all.retain(|it| {
         stack::name(&it.volume.labels) == Some(&project)
             && !it.volume.labels.contains_key(DIRECTORY)
+            && !external.contains(&it.volume.name)
     });
     let (since, mut failed) = (Instant::now(), None);
     for cluster::Listed { volume, node, .. } in all {
