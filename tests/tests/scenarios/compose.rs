@@ -69,7 +69,9 @@ volumes: {named: }
     sh(&lab, "echo 'volumes: {named: {external: true, name: myapp_named}}' >keep.yaml").ok();
     sh(&lab, "weft compose -f compose.yaml -f keep.yaml down -v >&2; weft volume ls")
         .prints(&["myapp_named"]);
+    sh(&lab, "weft volume create --label com.docker.stack.namespace=myapp myapp_dropped").ok();
     sh(&lab, "weft compose down -v").prints(&["Removing volume myapp_named"]);
+    sh(&lab, "weft volume ls").prints(&["myapp_dropped"]);
     assert_eq!(sh(&lab, "weft compose up >&2; weft compose exec c cat /u/x").ok(), "kept");
 }
 

@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// Label of a volume that has no name in the file.
-const UNNAMED: &str = "weft.compose.unnamed";
+pub(super) const UNNAMED: &str = "weft.compose.unnamed";
 /// Label of a service with the node that stands for the host of Compose.
 const HOST: &str = "weft.compose.host";
 const ON_EVERY_HOST: [&str; 4] =

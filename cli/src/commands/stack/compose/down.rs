@@ -7,7 +7,7 @@ use weft_model::stack;
 use weft_operations::volumes::cluster;
 use weft_proto::v1;
 
-use super::{mounts::DIRECTORY, project};
+use super::{defaults::UNNAMED, mounts::DIRECTORY, project};
 use crate::{
     args::{compose::ProjectFlags, stack::StackRmArgs},
     commands::{Context, notices::print_notices, stack::remove},
@@ -26,11 +26,14 @@ pub(super) async fn run(
     context: &mut Context<'_>,
 ) -> Result {
     // A volume keeps the project's label when the files later declare it external.
-    let (project, external) = if volumes {
+    let (project, declared) = if volumes {
         let loaded = project::load(flags, &[], &mut Vec::new())?;
-        let external = loaded.file.root.entries_of("volumes").filter(|it| it.1.flag("external"));
-        let names = external.map(|(key, it)| it.get("name").map_or(key, |it| it.text()).to_owned());
-        (loaded.name, names.collect())
+        let own = loaded.file.root.entries_of("volumes").filter(|it| !it.1.flag("external"));
+        let names = own.map(|(key, it)| {
+            it.get("name")
+                .map_or_else(|| format!("{}_{key}", loaded.name), |it| it.text().to_owned())
+        });
+        (loaded.name.clone(), names.collect())
     } else {
         (project::name(flags)?, Vec::new())
     };
@@ -45,7 +48,7 @@ pub(super) async fn run(
     all.retain(|it| {
         stack::name(&it.volume.labels) == Some(&project)
             && !it.volume.labels.contains_key(DIRECTORY)
-            && !external.contains(&it.volume.name)
+            && (declared.contains(&it.volume.name) || it.volume.labels.contains_key(UNNAMED))
     });
     let (since, mut failed) = (Instant::now(), None);
     for cluster::Listed { volume, node, .. } in all {
