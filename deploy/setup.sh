@@ -24,7 +24,7 @@ needs=(gcc:gcc make:make python3:python3)
   qemu-system-x86_64:qemu-system-x86 dpkg-deb:dpkg ovs-vsctl:openvswitch-switch mmdebstrap:mmdebstrap
   git:git ssh:openssh-client dbus-daemon:dbus dhcpcd:dhcpcd-base ctr:containerd dockerd:docker.io
   qemu-img:qemu-utils depmod:kmod curl:curl mke2fs:e2fsprogs docker-compose:docker-compose buildah:buildah
-  keepalived:keepalived
+  keepalived:keepalived tshark:tshark
 )
 # Ubuntu has Chromium only as a snap, which cannot run in the lab.
 if [ "$what" = lab ] && grep -qx ID=debian /etc/os-release; then needs+=(chromium:chromium chromedriver:chromium-driver); fi
@@ -141,7 +141,7 @@ fi
 # Without PyPI or br_netfilter, the tests that need them fail and the others still run.
 python=$clients/python
 packages=('grpcio==1.80.*' 'grpcio-reflection==1.80.*' 'grpcio-status==1.80.*' 'prometheus-client==0.23.*')
-packages+=('grpcio-tools==1.80.*' 'mypy-protobuf==5.*' hatchling==1.33.0 pytest==9.2.0)
+packages+=('grpcio-tools==1.80.*' 'mypy-protobuf==5.*' hatchling==1.33.0 pytest==9.2.0 'jsonschema==4.*' 'PyYAML==6.*')
 if [ "$what" = lab ] && [ "$(cat $python/installed 2>/dev/null)" != "${packages[*]}" ]; then
   "${root[@]}" python3 -m venv --clear $python
   if "${root[@]}" $python/bin/pip install -q --disable-pip-version-check "${packages[@]}"; then

@@ -28,6 +28,7 @@ const FILES: &[&str] = &[
     "weft/v1/binding.proto",
     "weft/v1/volume_move.proto",
     "weft/v1/plugin.proto",
+    "weft/v1/flow.proto",
 ];
 
 /// Messages with a secret, a token, a key or a password, whose `Debug` output must not reach a log.

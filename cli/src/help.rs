@@ -26,7 +26,10 @@ const NAMED: [(&str, &str); 3] = [
          update wait",
     ),
     ("Short for 'weft image COMMAND'", "history load pull push rmi save tag"),
-    ("Other commands", "attach completion detach import logout man p2p port-forward version"),
+    (
+        "Other commands",
+        "attach capture completion detach flows import logout man p2p port-forward schema version",
+    ),
 ];
 
 /// `secret` and `config` share their definition. A `#` stands for the noun.

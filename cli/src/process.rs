@@ -30,6 +30,7 @@ use crate::{
 /// A command that acts on this host itself. The binary runs it, because this crate has no code of
 /// the daemon.
 pub enum HostCommand {
+    LabSchema,
     Daemon(Cli),
     Lab(LabArgs),
     Plugin(Connection, PluginCommand),
@@ -53,6 +54,8 @@ pub fn run(argv: &[OsString], daemon: DaemonFlags) -> Result<Option<HostCommand>
             return Ok(Some(HostCommand::Plugin(cli.connection.into(), plugin)));
         }
         Command::Completion(args) => shell::completion(parse::command(daemon), args.shell)?,
+        Command::Schema { file } if file == "lab" => return Ok(Some(HostCommand::LabSchema)),
+        Command::Schema { .. } => print_schema("Weft stack file", &weft_compose::STACK_FILE)?,
         Command::Man(args) => shell::man(parse::command(daemon), &args.dir)?,
         Command::System(SystemCommand::DialStdio) => {
             commands::dial_stdio::dial_stdio(&cli.connection.host)?;
@@ -165,4 +168,9 @@ pub fn finish(result: Result) -> ExitCode {
             ExitCode::from(error.exit_code())
         }
     }
+}
+
+pub fn print_schema(title: &str, shape: &weft_compose::Shape) -> Result {
+    let text = weft_compose::json_schema(title, shape) + "\n";
+    Ok(std::io::Write::write_all(&mut std::io::stdout(), text.as_bytes())?)
 }

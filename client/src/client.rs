@@ -18,7 +18,8 @@ use weft_proto::{
         container_layer_service_client::ContainerLayerServiceClient,
         container_service_client::ContainerServiceClient,
         device_service_client::DeviceServiceClient, event_service_client::EventServiceClient,
-        fault_service_client::FaultServiceClient, image_service_client::ImageServiceClient,
+        fault_service_client::FaultServiceClient, flow_service_client::FlowServiceClient,
+        image_service_client::ImageServiceClient,
         local_fault_service_client::LocalFaultServiceClient,
         local_network_service_client::LocalNetworkServiceClient,
         network_service_client::NetworkServiceClient, node_service_client::NodeServiceClient,
@@ -30,6 +31,7 @@ use weft_proto::{
         service_service_client::ServiceServiceClient, stack_service_client::StackServiceClient,
         task_container_service_client::TaskContainerServiceClient,
         task_service_client::TaskServiceClient, trace_service_client::TraceServiceClient,
+        traffic_service_client::TrafficServiceClient,
         volume_backup_service_client::VolumeBackupServiceClient,
         volume_move_service_client::VolumeMoveServiceClient,
         volume_service_client::VolumeServiceClient, watch_service_client::WatchServiceClient,
@@ -165,6 +167,8 @@ stubs! {
     /// Processes, resources and files of the containers of the connected node.
     runtime -> RuntimeServiceClient;
     traces -> TraceServiceClient;
+    traffic -> TrafficServiceClient;
+    flows -> FlowServiceClient;
     port_forward -> PortForwardServiceClient;
     events -> EventServiceClient;
     /// Images of the connected node.

@@ -15,7 +15,7 @@ const LINKS: Shape = Ignored("services on a common network find each other by na
 const UNSUPPORTED: Shape = Ignored("not supported");
 const MODELS: Shape = Refused("run it as a service with an `image`");
 
-pub(crate) const FILE: Shape = Object(&[
+pub const FILE: Shape = Object(&[
     ("version", Comment),
     ("name", Text),
     (STANDALONE, Boolean),
@@ -52,6 +52,8 @@ const SERVICE: Shape = Object(&[
     ("x-weft-time-zone", Text),
     ("x-weft-named-ports", Short(short::assignments, &TEXTS)),
     ("x-weft-prefer-near", Text),
+    ("x-weft-accept x-weft-egress", Explicit(&TEXTS)),
+    ("x-weft-audit", Boolean),
     ("x-weft-routes", List(&Short(short::route, &ROUTE))),
     ("healthcheck", HEALTHCHECK),
     ("logging", Object(&[("driver", Text), ("options", PAIRS)])),

@@ -10,6 +10,7 @@
 
 mod budget;
 mod dotenv;
+mod json_schema;
 mod keys;
 mod load;
 mod meaning;
@@ -26,7 +27,8 @@ mod variables;
 mod yaml;
 
 pub use budget::Budget;
-pub use keys::PAIRS;
+pub use json_schema::json_schema;
+pub use keys::{FILE as STACK_FILE, PAIRS};
 pub use load::{Options, Project, load, load_as, load_compose, variables};
 pub use node::{Diagnostic, Node, Result};
 pub use schema::Shape;

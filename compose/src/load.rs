@@ -44,6 +44,8 @@ pub struct Project {
     pub variables: BTreeMap<String, String>,
     /// Whether it was read by [`load_compose`].
     pub is_compose: bool,
+    /// Keys of the services that their profiles leave out.
+    pub inactive: Vec<String>,
     interpolated: bool,
 }
 
@@ -105,6 +107,7 @@ pub fn load_compose(
 pub fn variables(options: &Options<'_>, directory: &Path) -> Result<Variables> {
     let mut loader = Loader {
         options,
+        inactive: Vec::new(),
         warnings: &mut Vec::new(),
         budget: Budget::default(),
         compose: Some(directory),
@@ -119,10 +122,18 @@ fn load_project(
     named: &[String],
     warnings: &mut Vec<Diagnostic>,
 ) -> Result<Project> {
-    let mut loader = Loader { options, warnings, budget: Budget::default(), compose, named };
+    let mut loader = Loader {
+        options,
+        inactive: Vec::new(),
+        warnings,
+        budget: Budget::default(),
+        compose,
+        named,
+    };
     let (directory, variables) = loader.surroundings()?;
     let scope = Scope { directory: &directory, variables: &[&variables], depth: 0 };
     let mut root = loader.project(options.files, scope)?;
+    let inactive = loader.inactive;
     if !options.skip_interpolation {
         match compose {
             Some(_) => meaning::rewrite(&mut root, warnings)?,
@@ -132,6 +143,7 @@ fn load_project(
     }
     Ok(Project {
         root,
+        inactive,
         variables,
         is_compose: compose.is_some(),
         interpolated: !options.skip_interpolation,
@@ -144,8 +156,14 @@ pub fn load_as(
     shape: &Shape,
     warnings: &mut Vec<Diagnostic>,
 ) -> Result<Node> {
-    let mut loader =
-        Loader { options, warnings, budget: Budget::default(), compose: None, named: &[] };
+    let mut loader = Loader {
+        options,
+        inactive: Vec::new(),
+        warnings,
+        budget: Budget::default(),
+        compose: None,
+        named: &[],
+    };
     let (directory, variables) = loader.surroundings()?;
     let scope = Scope { directory: &directory, variables: &[&variables], depth: 0 };
     let path = options.files.first().map_or(Path::new(""), PathBuf::as_path);
@@ -187,6 +205,7 @@ fn named_by(reference: &Node) -> impl Fn(Diagnostic) -> Diagnostic {
 type Extended = BTreeMap<PathBuf, Rc<Node>>;
 
 struct Loader<'a> {
+    inactive: Vec<String>,
     options: &'a Options<'a>,
     warnings: &'a mut Vec<Diagnostic>,
     budget: Budget,
@@ -281,7 +300,11 @@ impl Loader<'_> {
             let named = self.named.iter().filter_map(|key| services.get(key)?.get("profiles"));
             let implied = Vec::from_iter(named.flat_map(Node::texts));
             active.extend(implied.iter().map(String::as_str));
-            services.retain(|_, service| self.take_profiles(service, &active));
+            services.retain(|key, service| {
+                let is_active = self.take_profiles(service, &active);
+                self.inactive.extend((!is_active).then(|| key.clone()));
+                is_active
+            });
             services.values_mut().try_for_each(|service| self.environment(service, scope))?;
         }
         Ok(root)

@@ -34,6 +34,8 @@ pub enum Shape {
     Short(fn(&mut Node, &mut Checker<'_>) -> Result<()>, &'static Shape),
     /// A value that not every command needs. An invalid one gets a warning, and becomes null.
     Tolerated(&'static Shape),
+    /// A list whose key means the opposite without a value and with an empty one.
+    Explicit(&'static Shape),
     /// The shapes of a key in a stack, and in a project of Compose.
     StackOrCompose(&'static Shape, &'static Shape),
     /// A key that only describes something, and is dropped without a warning.
@@ -72,6 +74,7 @@ impl Checker<'_> {
                 }
                 Ok(())
             }
+            Shape::Explicit(shape) => self.check(node, shape),
             Shape::List(shape) => self.list(node, shape),
             Shape::Named(shape) => {
                 mapping(node)?.values_mut().try_for_each(|node| self.check(node, shape))
@@ -109,6 +112,10 @@ impl Checker<'_> {
                 }
                 None if key.starts_with("x-") => {}
                 None => return Err(unknown(&key, &node, keys)),
+                Some(Shape::Explicit(_)) if node.is_null() && node.tag != Tag::Reset => {
+                    return Err(expected(&node, "a list")
+                        .hint("write [] to allow nothing, or remove the key to allow everything"));
+                }
                 Some(_) if node.is_null() && node.tag != Tag::Reset => {}
                 Some(Shape::Comment) => {}
                 Some(Shape::Ignored(why)) => self.warnings.push(node.ignored(why)),

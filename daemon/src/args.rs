@@ -182,4 +182,7 @@ pub struct NetworkDefaults {
     /// Give containers all virtual addresses at their start, also on very large networks
     #[arg(long)]
     pub preload_vips: Option<bool>,
+    /// Record the connections of containers on overlay networks [default: true]
+    #[arg(long)]
+    pub flows: Option<bool>,
 }

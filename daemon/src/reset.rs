@@ -32,11 +32,13 @@ const SYSTEMD: &str = "/run/systemd/system";
 const END_WITHIN: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(20);
 /// Files of the daemon in directories that may contain other files.
-const IN_STATE_DIR: [&str; 25] = [
+const IN_STATE_DIR: [&str; 27] = [
     "assignments",
     "assignments.changes",
     "assignments.changes.new",
     "assignments.new",
+    "flows.json",
+    "flows.json.new",
     "attachments",
     "attachments.json",
     "attachments.json.new",
@@ -59,7 +61,7 @@ const IN_STATE_DIR: [&str; 25] = [
     "volumes",
     "wireguard",
 ];
-const IN_RUN_DIR: [&str; 16] = [
+const IN_RUN_DIR: [&str; 18] = [
     "attachments",
     "broken-paths",
     "containers",
@@ -67,6 +69,8 @@ const IN_RUN_DIR: [&str; 16] = [
     "environments.new",
     "gateway.sock",
     "narrow-paths.json",
+    "answers.json",
+    "answers.json.new",
     plugins::DIRECTORY,
     "routers",
     "state.key",

@@ -54,6 +54,7 @@ use weft_proto::{
         port_forward_service_server::PortForwardServiceServer,
         recovery_service_server::RecoveryServiceServer,
         runtime_service_server::RuntimeServiceServer, trace_service_server::TraceServiceServer,
+        traffic_service_server::TrafficServiceServer,
         volume_backup_service_server::VolumeBackupServiceServer,
         volume_peer_service_server::VolumePeerServiceServer,
         volume_service_server::VolumeServiceServer,
@@ -238,6 +239,7 @@ fn services(node: &Arc<Node>) -> (AuthorizationLayer, Routes) {
         .add_service(LocalFaultServiceServer::new(Sources::from(&**node.worker())))
         .add_service(PortForwardServiceServer::new(Sources::from(&**node.worker())))
         .add_service(VolumeBackupServiceServer::new(Sources::from(&**node.worker())))
+        .add_service(TrafficServiceServer::new(Sources::from(&**node.worker())))
         .add_service(EventServiceServer::new(EventApi))
         .add_service(LocalNetworkServiceServer::new(NetworkApi::new(node.worker())))
         .add_service(ImageServiceServer::new(ImageApi::new(node.worker())))
@@ -257,6 +259,7 @@ fn services(node: &Arc<Node>) -> (AuthorizationLayer, Routes) {
     let reflection = || {
         tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(FILE_DESCRIPTOR_SET)
+            .register_encoded_file_descriptor_set(weft_proto::well_known::ERROR_DETAILS)
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
     };
     // Python's grpcio and older clients only support v1alpha.

@@ -177,6 +177,7 @@ impl Settings {
             forward_all: network.ip_forward_no_drop.unwrap_or(host_keeps(Former::Forwarding)),
             overlay_routes: network.overlay_routes.unwrap_or(host_keeps(Former::OverlayRoutes)),
             nftables: network.nftables.unwrap_or(plain.nftables),
+            flows: network.flows.unwrap_or(plain.flows),
             preload_vips: network.preload_vips.unwrap_or(plain.preload_vips),
             dns: network.dns.clone(),
             dns_search: network.dns_search.clone(),

@@ -5,6 +5,7 @@
 //! Another process may hold the sockets too. When this server ends, it closes its own descriptors,
 //! and queries wait in the sockets until the next server takes over.
 
+mod egress;
 mod sandbox;
 mod search;
 mod tcp;
@@ -15,12 +16,13 @@ mod udp;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{TcpListener, UdpSocket};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use arc_swap::ArcSwap;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
+pub use egress::Egress;
 use sandbox::Sandbox;
 pub use sandbox::Stats;
 use thread::{Thread, keep_serving};
@@ -35,6 +37,13 @@ pub(crate) struct Shared {
     pub(crate) zones: ArcSwap<Zones>,
     pub(crate) forwarder: Arc<Forwarder>,
     pub(crate) counts: totals::Counts,
+    egress: OnceLock<Arc<dyn Egress>>,
+}
+
+impl Shared {
+    fn egress(&self) -> Option<&dyn Egress> {
+        self.egress.get().map(Arc::as_ref)
+    }
 }
 
 /// DNS server of a node. Dropping it stops everything that it started.
@@ -70,7 +79,7 @@ impl Server {
     pub fn new(zones: Zones, runtime: Handle) -> Self {
         let forwarder = Arc::default();
         let (zones, counts) = (ArcSwap::from_pointee(zones), totals::Counts::default());
-        let shared = Arc::new(Shared { zones, forwarder, counts });
+        let shared = Arc::new(Shared { zones, forwarder, counts, egress: OnceLock::new() });
         Self { shared, runtime, running: Mutex::default(), _thread: None }
     }
 
@@ -80,6 +89,11 @@ impl Server {
         let thread = Thread::start()?;
         let server = Self::new(zones, thread.runtime.clone());
         Ok(Self { _thread: Some(thread), ..server })
+    }
+
+    /// Subjects all forwarded queries to `egress`. Only the first call has an effect.
+    pub fn filter(&self, egress: Arc<dyn Egress>) {
+        self.shared.egress.get_or_init(|| egress);
     }
 
     /// Replaces all zones at once, effective with the next query of every sandbox.
@@ -130,7 +144,7 @@ impl Server {
         let udp = tokio::net::UdpSocket::from_std(udp).map_err(socket)?;
         let tcp = tokio::net::TcpListener::from_std(tcp).map_err(socket)?;
         let port = udp.local_addr().map_err(socket)?.port();
-        let sandbox = Arc::new(Sandbox::new(self.shared.clone(), dns_client));
+        let sandbox = Arc::new(Sandbox::new(key, self.shared.clone(), dns_client));
         let mut tasks = JoinSet::new();
         let (own, udp) = (sandbox.clone(), Arc::new(udp));
         tasks.spawn_on(

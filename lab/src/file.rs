@@ -24,7 +24,7 @@ const OUTSIDE: Shape = Refused(
     "a lab has no route outside, which would change the machine's own firewall; \
      bring images in with `images`",
 );
-const FILE: Shape = Object(&[
+pub const FILE: Shape = Object(&[
     ("name", Text),
     ("sites", Named(&sites::SITE)),
     ("nodes", Named(&nodes::NODE)),

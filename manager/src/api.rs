@@ -12,6 +12,7 @@ pub mod cluster;
 mod devices;
 mod external;
 mod faults;
+mod flows;
 mod image_directory;
 mod image_pins;
 pub mod join;
@@ -53,11 +54,11 @@ use weft_proto::v1::route_service_server::RouteServiceServer;
 use weft_proto::v1::service_image_service_server::ServiceImageServiceServer;
 use weft_proto::v1::volume_move_service_server::VolumeMoveServiceServer;
 use weft_proto::v1::{
-    dispatcher_service_server::DispatcherServiceServer, join_service_server::JoinServiceServer,
-    network_service_server::NetworkServiceServer, node_service_server::NodeServiceServer,
-    policy_service_server::PolicyServiceServer, raft_service_server::RaftServiceServer,
-    secret_service_server::SecretServiceServer, service_service_server::ServiceServiceServer,
-    stack_service_server::StackServiceServer,
+    dispatcher_service_server::DispatcherServiceServer, flow_service_server::FlowServiceServer,
+    join_service_server::JoinServiceServer, network_service_server::NetworkServiceServer,
+    node_service_server::NodeServiceServer, policy_service_server::PolicyServiceServer,
+    raft_service_server::RaftServiceServer, secret_service_server::SecretServiceServer,
+    service_service_server::ServiceServiceServer, stack_service_server::StackServiceServer,
     task_container_service_server::TaskContainerServiceServer,
     task_service_server::TaskServiceServer, watch_service_server::WatchServiceServer,
 };
@@ -83,6 +84,7 @@ pub fn add_services(routes: Routes, slot: ManagerSlot) -> Routes {
         .add_service(NodeServiceServer::new(api.clone()))
         .add_service(NetworkServiceServer::new(api.clone()))
         .add_service(PolicyServiceServer::new(api.clone()))
+        .add_service(FlowServiceServer::new(api.clone()))
         .add_service(DeviceServiceServer::new(api.clone()))
         .add_service(RouteServiceServer::new(api.clone()))
         .add_service(FaultServiceServer::new(api.clone()))

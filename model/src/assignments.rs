@@ -55,6 +55,7 @@ use crate::{
     secret::{SecretData, SecretVersion},
     spec::{
         Driver, EndpointMode, IpvlanMode, MacvlanMode, NamedPort, Near, Role, Scope, ServicePort,
+        rules::NetworkRules,
     },
     stack,
     state::State,
@@ -303,6 +304,9 @@ pub struct ServiceItem {
     pub ports: Vec<NamedPort>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub prefer_near: Option<Near>,
+    /// The service for which this one runs a single command.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub one_off: Option<ServiceId>,
 }
 
 /// Aliases and virtual addresses of a service on one network.
@@ -352,6 +356,9 @@ pub struct EndpointItem {
     /// Host name that was set for the container. The dispatcher adds those from templates.
     #[serde(default, skip_serializing_if = "is_default")]
     pub hostname: String,
+    /// The rules of a task, if they are enforced.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub rules: Option<Arc<NetworkRules>>,
 }
 
 /// Whether DNS and VIPs include an endpoint.
@@ -390,6 +397,7 @@ fn service_item(service: &Service, is_known: impl Fn(NetworkId) -> bool) -> (Key
         networks: networks.collect(),
         ports: service.spec.listed_ports(),
         prefer_near: service.spec.prefer_near.clone(),
+        one_off: service.spec.container.one_off,
     };
     (Key::Service(service.id), Item::Service(Arc::new(item)))
 }
@@ -560,6 +568,10 @@ impl State {
             site: service.and_then(|service| self.site(service, node)),
             other_subnets: Vec::new(),
             hostname: hostname.clone(),
+            rules: match attachment.holder {
+                Holder::Task(task) => self.rules_of(self.task(task)?),
+                Holder::External(_) | Holder::Container(_) => None,
+            },
         })
     }
 }

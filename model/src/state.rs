@@ -30,6 +30,7 @@ mod predefined;
 mod rebalance;
 mod root;
 mod route;
+mod rules;
 mod runs;
 mod secret;
 mod service;

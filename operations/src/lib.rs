@@ -9,6 +9,7 @@
 pub mod attachments;
 pub mod condition;
 pub mod containers;
+pub mod flows;
 pub mod images;
 pub mod networks;
 pub mod objects;

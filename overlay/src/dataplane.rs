@@ -63,6 +63,13 @@ pub struct Dataplane {
     pub protected: BTreeMap<IpAddr, BTreeSet<Allowed>>,
     /// The same for members on other nodes, with the connections from this one.
     pub protected_elsewhere: BTreeMap<IpAddr, BTreeSet<Allowed>>,
+    /// Addresses of members that leave their networks only as these rules allow. Names are left to
+    /// [`TrafficSets`](crate::kernel::traffic::TrafficSets).
+    pub restricted: BTreeMap<IpAddr, Vec<weft_model::spec::rules::Rule>>,
+    /// Addresses of the members whose connections are counted.
+    pub counted: BTreeSet<IpAddr>,
+    /// Sandboxes that must have no traffic while their filters cannot be installed.
+    pub ruled: BTreeSet<String>,
     /// Point-to-point links between sandboxes, by their own key.
     pub point_to_point: BTreeMap<String, PointToPointLink>,
     /// Limits on changes to the host.

@@ -21,6 +21,7 @@ pub mod pin;
 pub mod port;
 pub mod reason;
 pub mod route;
+pub mod rules;
 pub mod run;
 pub mod schedule;
 pub mod secret;

@@ -13,6 +13,8 @@ pub mod v1 {
 /// Well-known types that the schema uses.
 pub mod well_known {
     pub use prost_types::{Duration, FieldMask, Timestamp};
+    /// The schema of the details of errors.
+    pub use tonic_types::pb::FILE_DESCRIPTOR_SET as ERROR_DETAILS;
 }
 
 /// Encoding and decoding of all messages.

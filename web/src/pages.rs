@@ -3,6 +3,7 @@
 
 mod draft;
 mod faults;
+mod flows;
 mod links;
 mod networks;
 mod nodes;
@@ -55,6 +56,7 @@ async fn fill(page: &mut Draft<'_>) -> Option<()> {
         ("failures", "") => tasks::failures_page(page),
         ("nodes", "") => nodes::table(page, nodes::all(cluster).collect()).await,
         ("nodes", name) => nodes::page(page, name).await?,
+        ("flows", stack) => flows::page(page, stack).await,
         ("links", "") => links::page(page).await,
         ("networks", "") => networks::table(page, cluster.overview.networks.iter().collect()),
         ("networks", name) => networks::page(page, name).await?,

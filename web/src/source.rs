@@ -41,6 +41,7 @@ pub(crate) struct Source {
     snapshots: Cache<Result<Snapshot, Problem>>,
     usage: Cache<Usage>,
     links: Cache<Links>,
+    flows: Cache<Result<v1::ListFlowsResponse, Status>>,
     volumes: Cache<(Vec<Listed>, Vec<String>)>,
 }
 
@@ -51,6 +52,7 @@ impl Source {
             snapshots: Cache::new(Duration::from_secs(1)),
             usage: Cache::new(INTERVAL / 2),
             links: Cache::new(INTERVAL),
+            flows: Cache::new(INTERVAL / 2),
             // For the sizes, the nodes visit every file.
             volumes: Cache::new(Duration::from_secs(60)),
         }
@@ -58,6 +60,14 @@ impl Source {
 
     pub fn client(&self) -> Client {
         self.client.borrow().clone()
+    }
+
+    pub async fn flows(&self, stack: &str) -> Option<Arc<Result<v1::ListFlowsResponse, Status>>> {
+        let (mut stub, request) = (
+            self.client().flows(),
+            v1::ListFlowsRequest { stack: stack.to_owned(), ..Default::default() },
+        );
+        self.flows.get(stack, async move { Ok(stub.list(request).await?.into_inner()) }).await
     }
 
     pub async fn snapshot(&self) -> Option<Arc<Result<Snapshot, Problem>>> {

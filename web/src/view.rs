@@ -60,6 +60,8 @@ pub(crate) enum Block {
     Map {
         columns: Vec<(String, Vec<(Cell, String)>)>,
         lines: Vec<[String; 2]>,
+        /// The same for connections that are denied. A box without an address is known by its text.
+        bad_lines: Vec<[String; 2]>,
     },
 }
 

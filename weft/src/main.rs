@@ -52,6 +52,9 @@ fn main() -> ExitCode {
     process::finish(left.and_then(|command| match command {
         None => Ok(()),
         Some(HostCommand::Daemon(cli)) => daemon::run(&cli),
+        Some(HostCommand::LabSchema) => {
+            process::print_schema("Weft lab file", &weft_lab::file::FILE)
+        }
         Some(HostCommand::Lab(args)) => lab::run(&args),
         Some(HostCommand::Plugin(connection, plugin)) => {
             block_on(async |_| netplugin::run(&connection, plugin).await)

@@ -32,6 +32,7 @@ mod refusal;
 mod retries;
 mod runtime;
 mod trace;
+mod traffic;
 mod volume_backup;
 mod volume_homes;
 mod volume_peer;
@@ -82,6 +83,8 @@ pub struct Sources {
     pub firewalls: Option<Arc<crate::network::firewall::Firewalls>>,
     /// `None` in simulations.
     pub faults: Option<Arc<crate::network::faults::Faults>>,
+    /// `None` in simulations.
+    pub traffic: Option<Arc<crate::network::traffic::Traffic>>,
 }
 
 impl From<&Worker> for Sources {
@@ -97,6 +100,7 @@ impl From<&Worker> for Sources {
             links: worker.links(),
             firewalls: worker.firewalls().cloned(),
             faults: worker.faults().cloned(),
+            traffic: worker.traffic().cloned(),
         }
     }
 }

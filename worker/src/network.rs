@@ -16,4 +16,5 @@ pub mod firewall;
 pub mod links;
 pub mod reach;
 pub mod reconciler;
+pub mod traffic;
 pub mod tunnel;

@@ -29,7 +29,7 @@ use crate::{
     containers::{clients::Clients, context::Context, health::HealthRegistry},
     network::{
         desired::AssignmentIndex, drivers::NetworkDrivers, edge::SharedPort, faults::Faults,
-        firewall::Firewalls, links::Links,
+        firewall::Firewalls, links::Links, traffic::Traffic,
     },
     plugins::{Plugins, volumes::VolumeDrivers},
 };
@@ -69,6 +69,11 @@ impl Worker {
     /// Returns the faults of this node; `None` in simulations.
     pub fn faults(&self) -> Option<&Arc<Faults>> {
         self.context.reconciler.faults.as_ref()
+    }
+
+    /// Returns `None` in simulations.
+    pub fn traffic(&self) -> Option<&Arc<Traffic>> {
+        self.context.reconciler.traffic.as_ref()
     }
 
     pub fn history(&self) -> History {
@@ -196,5 +201,8 @@ impl Worker {
         self.session.lock().await.shutdown().await;
         self.running.lock().await.shutdown().await;
         self.context.images.sync().await;
+        if let Some(traffic) = self.traffic() {
+            traffic.save();
+        }
     }
 }

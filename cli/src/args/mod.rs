@@ -32,6 +32,7 @@ pub mod stack;
 pub mod system;
 pub mod target;
 pub mod trace;
+pub mod traffic;
 pub mod unsupported;
 pub mod volume;
 pub mod volume_move;
@@ -142,6 +143,10 @@ pub enum Command {
     Ps(container::PsArgs),
     /// Show each hop of a connection, and where it stops
     Trace(trace::TraceArgs),
+    /// Show which services connect to what
+    Flows(traffic::FlowsArgs),
+    /// Write the packets of a service as pcapng
+    Capture(traffic::CaptureArgs),
     /// Forward ports of this host to a task on any node
     PortForward(port_forward::PortForwardArgs),
     /// Display a live view of the cluster, or a container's processes
@@ -169,6 +174,11 @@ pub enum Command {
     Completion(CompletionArgs),
     /// Generate man pages
     Man(ManArgs),
+    /// Print the JSON schema of stack files or lab files, for editors
+    Schema {
+        #[arg(value_parser = ["stack", "lab"])]
+        file: String,
+    },
 }
 
 /// Arguments of a command in which `-h` is not `--help`.

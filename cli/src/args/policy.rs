@@ -11,6 +11,8 @@ use super::ListArgs;
 pub enum PolicyCommand {
     /// Allow connections from one service to another, which then denies all others
     Create(PolicyCreateArgs),
+    /// Print the rules that allow what a stack has used, as a stack file
+    Learn(super::traffic::LearnArgs),
     /// List policies
     #[command(visible_alias = "list")]
     Ls(ListArgs),

@@ -91,6 +91,8 @@ pub struct Settings {
     /// label, while a task serves there; none turns this off
     #[arg(long, value_name = "node|LABEL", value_parser = values::prefer_near)]
     pub prefer_near: Option<String>,
+    #[command(flatten)]
+    pub rules: super::traffic::RuleSettings,
     /// Container hostname
     #[arg(long)]
     pub hostname: Option<String>,
@@ -301,6 +303,8 @@ pub struct ServiceChanges {
     /// Remove a named port
     #[arg(long, value_name = "NAME[/PROTOCOL]", value_parser = values::named_port::selector)]
     pub named_port_rm: Vec<v1::NamedPort>,
+    #[command(flatten)]
+    pub rules: super::traffic::RuleChanges,
     /// Add or update a placement constraint
     #[arg(long, value_name = "EXPR", value_parser = values::constraint)]
     pub constraint_add: Vec<String>,

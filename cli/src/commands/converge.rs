@@ -223,6 +223,7 @@ impl Waiter<'_> {
     async fn open(&self) -> Result<Streaming<v1::WatchResponse>, Status> {
         let mut request = v1::WatchRequest {
             from_revision: self.revision,
+            skip_derived: true,
             objects: vec!["service".into(), "task".into()],
             ..Default::default()
         };
@@ -283,7 +284,7 @@ impl Waiter<'_> {
         let id = match &message.object {
             Some(Object::Service(service)) => &service.id,
             Some(Object::Task(task)) => &task.service_id,
-            Some(Object::Node(_) | Object::Network(_) | Object::Fault(_)) => return false,
+            Some(_) => return false,
             None => return self.change_all(|tracker| tracker.apply(message.clone())),
         };
         let at = self.by_id.get(id).copied();

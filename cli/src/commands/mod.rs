@@ -9,6 +9,7 @@ mod backup;
 pub mod binding;
 pub mod ca;
 pub mod capabilities;
+mod capture;
 pub mod cluster;
 pub mod containers;
 pub mod contexts;
@@ -21,6 +22,7 @@ pub mod doctor;
 pub mod events;
 pub mod exec;
 pub mod fault;
+mod flows;
 pub mod health;
 pub mod image;
 pub mod import;
@@ -28,6 +30,7 @@ pub mod info;
 pub mod input;
 pub mod inspect;
 mod leader;
+mod learn;
 pub mod login;
 pub mod logs;
 pub mod network;
@@ -45,6 +48,7 @@ pub mod reach;
 mod rollout;
 pub mod route;
 mod route_traffic;
+mod rules;
 pub mod run;
 pub mod run_spec;
 pub mod runtime;
@@ -193,6 +197,8 @@ pub async fn run(client: &Client, command: Command, context: &mut Context<'_>) -
         Command::System(SystemCommand::Prune(args)) => prune::system(client, &args, context).await,
         Command::System(SystemCommand::Info(args)) => info::info(client, &args, context).await,
         Command::Ui(args) => ui::run(client, &args, context).await,
+        Command::Flows(args) => flows::run(client, &args, context).await,
+        Command::Capture(args) => capture::run(client, &args, context).await,
         Command::Trace(args) => trace::trace(client, &args, context).await,
         Command::PortForward(args) => port_forward::run(client, &args, context).await,
         Command::Top(args) if args.container.is_none() => overview::top(client, context).await,
@@ -210,6 +216,7 @@ pub async fn run(client: &Client, command: Command, context: &mut Context<'_>) -
         Command::Daemon
         | Command::Completion(_)
         | Command::Man(_)
+        | Command::Schema { .. }
         | Command::Lab(_)
         | Command::Context(_)
         | Command::System(SystemCommand::Reset(_) | SystemCommand::DialStdio) => {

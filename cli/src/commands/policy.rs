@@ -33,6 +33,7 @@ const COLUMNS: Columns = Columns {
 pub async fn run(client: &Client, command: PolicyCommand, context: &mut Context<'_>) -> Result {
     match command {
         PolicyCommand::Create(args) => create(client, args, context).await,
+        PolicyCommand::Learn(args) => super::learn::run(client, &args, context).await,
         PolicyCommand::Ls(args) => ls(client, &args, context).await,
         PolicyCommand::Rm { policies } => {
             context.each(&policies, |name| remove(client, name)).await

@@ -93,7 +93,7 @@ async fn create(client: &Client, args: &ServiceCreateArgs, context: &mut Context
     pin::resolve(client, &what, image, args.settings.pin, missing, context).await?.apply(&mut spec);
     unnamed_volumes::of_specs(client, std::slice::from_ref(&spec), context).await?;
     notices::release(context)?;
-    if spec.max_error_ratio.is_some() {
+    if spec.max_error_ratio.is_some() || spec.rules.is_some() {
         leader::check_current(client, &what).await?;
     }
     let is_scheduled = spec.schedule.is_some();
@@ -355,7 +355,9 @@ async fn change(
             pause_after,
             ..update_request(&before, spec, force)
         };
-        if pause_after > 0 || request.spec.iter().any(|it| it.max_error_ratio.is_some()) {
+        if pause_after > 0
+            || request.spec.iter().any(|it| it.max_error_ratio.is_some() || it.rules.is_some())
+        {
             leader::check_current(client, command).await?;
         }
         let result = retry!(client, services.update(request)).await;

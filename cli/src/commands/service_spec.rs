@@ -13,7 +13,7 @@ use weft_proto::{
     v1::{self, service_mode::Mode},
 };
 
-use super::{capabilities, health, publish, rollout, run_spec, schedule};
+use super::{capabilities, health, publish, rollout, rules, run_spec, schedule};
 use crate::{
     args::{
         secret::SecretChanges,
@@ -61,6 +61,7 @@ pub fn create(args: &ServiceCreateArgs, name: &str) -> Result<v1::ServiceSpec> {
         drain_timeout: None,
         prefer_near: String::new(),
         max_error_ratio: None,
+        rules: None,
         restart: None,
         reservations: None,
         update: None,
@@ -193,6 +194,7 @@ fn settings(spec: &mut v1::ServiceSpec, given: &Settings) -> Result {
     container_settings(spec.container.get_or_insert_default(), given);
     restart_settings(spec, given);
     schedule::apply(spec, given)?;
+    rules::set(spec, &given.rules)?;
     rollout::apply(spec, &given.rollout)
 }
 
@@ -303,7 +305,8 @@ pub fn update(
     let container = spec.container.get_or_insert_default();
     update_container(container, args)?;
     change_secrets(container, &args.secrets)?;
-    settings(spec, &args.settings)
+    settings(spec, &args.settings)?;
+    rules::change(spec, &args.rules)
 }
 
 fn update_container(container: &mut v1::ContainerSpec, args: &ServiceChanges) -> Result {

@@ -97,6 +97,8 @@ pub const EXAMPLES: &[(&[&str], &str)] = &[
     (&["lab stop"], "weft lab stop --power n2"),
     (&["service stats"], "weft service stats\nweft service stats --no-stream web db"),
     (&["ui"], "weft ui\nweft ui --no-open --port 8000"),
+    (&["capture"], "weft capture -w db.pcapng db tcp port 5432"),
+    (&["flows"], "weft flows shop\nweft flows --denied --follow shop"),
     (&["port-forward"], "weft port-forward db 5432\nweft port-forward web.2 8080:80 8443:443"),
     (&["doctor"], "weft doctor"),
     (&["daemon"], "weft daemon --log-level debug"),

@@ -3,7 +3,7 @@
 use weft_compose::{Node, OWN, Result};
 use weft_docker_types::values;
 use weft_model::{
-    spec::{HTTP_PORT, SERVICE_PORTS_MAX},
+    spec::{HTTP_PORT, SERVICE_PORTS_MAX, rules::Rule},
     stack,
 };
 use weft_proto::v1;
@@ -74,6 +74,16 @@ impl Converter<'_> {
             // It may come before the schedule.
             "x-weft-time-zone" => {}
             "x-weft-prefer-near" => spec.prefer_near = node.parse(values::prefer_near)?,
+            "x-weft-audit" if node.is_true() => spec.rules.get_or_insert_default().audit = true,
+            "x-weft-audit" => {}
+            "x-weft-accept" => {
+                spec.rules.get_or_insert_default().accept = Some(rules(node, |it| self.accept(it))?)
+            }
+            "x-weft-egress" => {
+                let egress =
+                    |it: &Node| Rule::egress(it.text()).map_err(|error| invalid(it, error));
+                spec.rules.get_or_insert_default().egress = Some(rules(node, egress)?);
+            }
             "x-weft-named-ports" => {
                 spec.named_ports = node.parse_items(values::named_port::parse)?;
                 let ends = Vec::from_iter(1..=spec.named_ports.len());
@@ -117,6 +127,32 @@ impl Converter<'_> {
         Ok(())
     }
 
+    /// A client is a key of the file, or after a slash its name in the cluster.
+    fn accept(&self, node: &Node) -> Result<Rule> {
+        let text = node.text().trim();
+        let (client, port) = text.split_at(text.find(':').unwrap_or(text.len()));
+        let parse = |name: &str| {
+            Rule::accept(&format!("{name}{port}")).map_err(|error| invalid(node, error))
+        };
+        let mut keys = self
+            .project
+            .root
+            .entries_of("services")
+            .map(|(key, _)| key)
+            .chain(self.project.inactive.iter().map(String::as_str));
+        match keys.find(|key| key.eq_ignore_ascii_case(client)) {
+            Some(key) => parse(&self.name("services", key)),
+            None if client == "*" || client.starts_with('/') => {
+                parse(client.trim_start_matches('/'))
+            }
+            None => parse(client).and_then(|_| {
+                Err(node
+                    .diagnostic(format!("no such service: {client}"))
+                    .hint(format!("for one outside of the stack, write /{text}")))
+            }),
+        }
+    }
+
     fn route(&self, node: &Node) -> Result<v1::RouteSpec> {
         let secret =
             |key| node.get(key).map(|it| self.name("secrets", it.text())).unwrap_or_default();
@@ -148,6 +184,11 @@ impl Converter<'_> {
         let list = entries.collect::<Vec<_>>().join(",");
         (!list.is_empty()).then(|| (stack::DEPENDS_ON.to_owned(), list))
     }
+}
+
+fn rules(list: &Node, parse: impl Fn(&Node) -> Result<Rule>) -> Result<v1::RuleList> {
+    let rules = list.items().iter().map(|it| Ok(parse(it)?.to_string())).collect::<Result<_>>()?;
+    Ok(v1::RuleList { rules })
 }
 
 fn validate(spec: &v1::ServiceSpec, node: &Node) -> Result<()> {

@@ -64,6 +64,7 @@ pub struct File {
     #[expect(dead_code, reason = "has no effect, but files of release 0.2.0 may set it")]
     pub fast_path: Option<bool>,
     pub preload_vips: Option<bool>,
+    pub flows: Option<bool>,
     pub wireguard: Option<String>,
     #[serde(default)]
     pub insecure_registry: Vec<String>,

@@ -23,6 +23,7 @@ pub(super) fn network(flags: &NetworkDefaults, file: &File) -> anyhow::Result<Ne
     all.ip_forward = all.ip_forward.or(file.ip_forward);
     all.ip_forward_no_drop = all.ip_forward_no_drop.or(file.ip_forward_no_drop);
     all.overlay_routes = all.overlay_routes.or(file.overlay_routes);
+    all.flows = all.flows.or(file.flows);
     all.preload_vips = all.preload_vips.or(file.preload_vips);
     all.open_cluster_ports = all.open_cluster_ports.or(file.open_cluster_ports);
     all.nftables = all.nftables.or(file.nftables);

@@ -1,8 +1,9 @@
 //! Positions of the parts of a resource record in a message (RFC 1035 section 3.2.1).
 
+use std::net::IpAddr;
 use std::ops::Range;
 
-use super::{name, u16_at, u32_at};
+use super::{ANSWER_COUNT, HEADER, name, rtype, u16_at, u32_at};
 
 /// The DO bit inside the TTL field of an OPT record (RFC 6891 section 6.1.4).
 pub const DNSSEC_OK: u32 = 0x8000;
@@ -35,6 +36,19 @@ pub fn at(message: &[u8], start: usize) -> Option<Record> {
         ttl_at: fixed + TTL,
         data: data..data + length,
     })
+}
+
+/// Returns the addresses among the answers of a reply, whatever aliases lead to them.
+pub fn addresses(reply: &[u8]) -> Vec<IpAddr> {
+    // The type and class of the question take four bytes.
+    let first = name::end(reply, HEADER).and_then(|end| at(reply, end + 4));
+    let answers = std::iter::successors(first, |last| at(reply, last.data.end));
+    let address = |it: Record| match it.rtype {
+        rtype::A => <[u8; 4]>::try_from(&reply[it.data]).ok().map(IpAddr::from),
+        rtype::AAAA => <[u8; 16]>::try_from(&reply[it.data]).ok().map(IpAddr::from),
+        _ => None,
+    };
+    answers.take(u16_at(reply, ANSWER_COUNT).unwrap_or(0).into()).filter_map(address).collect()
 }
 
 /// Checks that the data of an OPT record consists of complete options.

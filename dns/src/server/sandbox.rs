@@ -10,15 +10,16 @@ use rand::Rng;
 use tokio::sync::watch;
 
 use super::search::Searches;
-use super::{Origin, Shared};
+use super::{Origin, Shared, egress};
 use crate::answer::{Answer, ForwardedQuery, Transport, answer};
-use crate::codec::{ANSWER_COUNT, Rcode, query, u16_at};
+use crate::codec::{ANSWER_COUNT, Rcode, name, query, u16_at};
 use crate::dns_client::DnsClient;
 use crate::forward::Quota;
 use crate::resolve::is_claimed;
 
 #[derive(Debug)]
 pub(crate) struct Sandbox {
+    key: Arc<str>,
     shared: Arc<Shared>,
     dns_client: ArcSwap<DnsClient>,
     /// Whether its identity is known.
@@ -38,8 +39,9 @@ pub(crate) enum Step<F> {
 
 impl Sandbox {
     /// Creates a sandbox. Without a client nothing is read from its sockets until [`Self::update`].
-    pub(crate) fn new(shared: Arc<Shared>, dns_client: Option<DnsClient>) -> Self {
+    pub(crate) fn new(key: &str, shared: Arc<Shared>, dns_client: Option<DnsClient>) -> Self {
         Self {
+            key: key.into(),
             shared,
             known: watch::Sender::new(dns_client.is_some()),
             dns_client: ArcSwap::from_pointee(dns_client.unwrap_or_default()),
@@ -87,8 +89,12 @@ impl Sandbox {
                 self.shared.counts.unanswered();
                 Step::Silence
             }
+            // REFUSED would end the search of musl.
             Answer::Forward(external)
-                if searchable().is_some_and(|query| self.searches.take(&query, Instant::now())) =>
+                if searchable().is_some_and(|query| self.searches.take(&query, Instant::now()))
+                    || self.shared.egress().is_some_and(|it| {
+                        !it.admits(&self.key, &name::text(&external.question))
+                    }) =>
             {
                 *out = external.reply(Rcode::NxDomain);
                 self.shared.counts.answered(Origin::Own, out);
@@ -108,6 +114,7 @@ impl Sandbox {
         let shared = Arc::clone(&self.shared);
         if let Some(reply) = shared.forwarder.cached_reply(&dns_client.upstreams, &external) {
             Counters::add(&self.counters.cached, 1);
+            let reply = egress::checked(shared.egress(), &self.key, &external, reply);
             shared.counts.answered(Origin::Kept, &reply);
             *out = reply;
             return Step::Reply;
@@ -120,8 +127,10 @@ impl Sandbox {
             return Step::Reply;
         };
         let (upstreams, began) = (dns_client.upstreams.clone(), Instant::now());
+        let key = Arc::clone(&self.key);
         Step::Later(async move {
-            let reply = shared.forwarder.clone().ask(upstreams, external, place).await;
+            let reply = shared.forwarder.clone().ask(upstreams, external.clone(), place).await;
+            let reply = egress::checked(shared.egress(), &key, &external, reply);
             shared.counts.answered(Origin::Upstream, &reply);
             shared.counts.waited(began.elapsed());
             reply

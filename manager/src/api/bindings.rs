@@ -24,12 +24,7 @@ use crate::{api::calling_node, resolve, shared::named};
 impl BindingService for Api {
     async fn list(&self, _: Request<v1::ListBindingsRequest>) -> Answer<v1::ListBindingsResponse> {
         let state = self.manager()?.current().await?;
-        let mut users = volumes::users(&state);
-        let with_users = |binding: &VolumeBinding| v1::VolumeBinding {
-            services: users.remove(&binding.name).into_iter().flatten().collect(),
-            ..shown(&state, binding)
-        };
-        let bindings = state.bindings().map(|binding| &**binding).map(with_users).collect();
+        let bindings = all(&state);
         let forks = forks::all(&state).into_iter().map(|it| v1::VolumeFork {
             name: it.volume,
             node_id: it.node.to_string(),
@@ -215,4 +210,13 @@ fn shown(state: &State, binding: &VolumeBinding) -> v1::VolumeBinding {
         created: binding.mark.stage != VolumeStage::Reserved,
         services: Vec::new(),
     }
+}
+
+pub(super) fn all(state: &State) -> Vec<v1::VolumeBinding> {
+    let mut users = volumes::users(state);
+    let with_users = |binding: &VolumeBinding| v1::VolumeBinding {
+        services: users.remove(&binding.name).into_iter().flatten().collect(),
+        ..shown(state, binding)
+    };
+    state.bindings().map(|binding| &**binding).map(with_users).collect()
 }

@@ -10,6 +10,7 @@ use std::{
 use futures::future::join_all;
 use tonic::{Request, Response, Status};
 use weft_identity::wireguard::{encode, public_key};
+use weft_model::object::DeviceAccess;
 use weft_model::{Command, NodeId, State, object::ExternalAttachment};
 use weft_proto::{
     convert::device::device,
@@ -126,6 +127,14 @@ fn shown(
         DeviceState::Ready if !external.ready => DeviceState::Pending,
         reported => reported,
     });
+    v1::Device { status: Some(status), ..without_status(state, external, access) }
+}
+
+pub(super) fn without_status(
+    state: &State,
+    external: &ExternalAttachment,
+    access: &DeviceAccess,
+) -> v1::Device {
     let keys = [access.public_key, public_key(&access.gateway.private_key)].map(|it| encode(&it.0));
-    v1::Device { status: Some(status), ..device(state, external, access, keys) }
+    device(state, external, access, keys)
 }

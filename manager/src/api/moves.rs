@@ -1,6 +1,6 @@
 //! The API for moves of volumes.
 
-mod show;
+pub(super) mod show;
 
 use std::time::Duration;
 

@@ -46,6 +46,7 @@ pub(super) async fn run(
                 ..RestartPolicy::default()
             },
             placement: of.placement.clone(),
+            rules: of.rules.clone(),
             ..ServiceSpec::replicated(&name, 1, container_of(&service, &of.container, request)?)
         };
         Ok(Command::CreateService { id, spec: Arc::new(spec), vips: BTreeMap::new() })

@@ -109,7 +109,7 @@ fn denied(state: &State, network: &Network, to: &str) -> Vec<String> {
     names
 }
 
-fn to_wire(network: &Network, policy: &Policy) -> v1::Policy {
+pub(super) fn to_wire(network: &Network, policy: &Policy) -> v1::Policy {
     v1::Policy {
         name: policy.name.clone(),
         network: network.spec.name.clone(),

@@ -1,40 +1,47 @@
 //! The watch service.
 
-use std::{collections::VecDeque, pin::Pin, sync::Arc};
+mod events;
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    pin::Pin,
+    sync::Arc,
+};
 
 use futures::{Stream, StreamExt as _, stream};
 use tokio::{sync::watch, time::Instant};
 use tonic::{Code, Request, Response, Status};
 use weft_model::{
-    ServiceId, State,
+    NodeId, State,
     spec::{Field, Invalid},
 };
 use weft_proto::{
     convert::{
         details::with_reason,
         environment::shown_to,
-        fault, network,
+        network,
         reason::Reason,
         service,
         status::{hinted, invalid},
         task,
     },
     v1::{
-        WatchKind, WatchRequest, WatchResponse, watch_response, watch_service_server::WatchService,
+        ManagerStatus, WatchKind, WatchRequest, WatchResponse, watch_response::Object,
+        watch_service_server::WatchService,
     },
 };
 
+use self::events::{Event, Filter, Subject, WORDS};
 use super::{Answer, Api, nodes};
 use crate::{
-    history::{Event, Next, Object, Step, listing},
+    history::{Next, Step},
     manager::Manager,
     resolve,
     shared::no_leader,
 };
 
-/// Valid values of `WatchRequest.objects`.
-const WORDS: [&str; 5] = ["node", "network", "service", "task", "fault"];
-
+/// The kinds of a watch that names none. Clients of earlier releases expect no others.
+const DEFAULT: [&str; 4] = ["node", "network", "service", "task"];
 /// Hint for a revision from which a watch cannot continue.
 const START_AGAIN: &str = "start again from revision 0";
 
@@ -62,6 +69,7 @@ impl WatchService for Api {
             ready: VecDeque::new(),
             bookmarks: request.bookmarks,
             ended: false,
+            managers: BTreeMap::new(),
         };
         if watching.seen == 0 {
             watching.list();
@@ -77,16 +85,6 @@ impl WatchService for Api {
     }
 }
 
-/// The objects that the caller has selected.
-struct Filter {
-    /// Some of [`WORDS`]; empty for all.
-    objects: Vec<String>,
-    service: Option<ServiceId>,
-    skip_other_services: bool,
-    /// Clients of earlier releases do not expect faults among all objects.
-    faults: bool,
-}
-
 impl Filter {
     fn new(state: &State, request: &WatchRequest) -> Result<Self, Status> {
         if let Some(bad) = request.objects.iter().find(|word| !WORDS.contains(&word.as_str())) {
@@ -97,22 +95,18 @@ impl Filter {
             "" => None,
             text => Some(resolve::service(state, text)?.id),
         };
-        let skip_other_services = request.skip_other_services;
-        let faults = request.with_faults || request.objects.iter().any(|word| word == "fault");
-        Ok(Self { objects: request.objects.clone(), service, skip_other_services, faults })
-    }
-
-    fn wants(&self, event: &Event) -> bool {
-        let (word, of_service) = match &event.object {
-            Object::Node(_) => ("node", true),
-            Object::Network(_) => ("network", true),
-            Object::Service(it) => {
-                ("service", !self.skip_other_services || self.service == Some(it.id))
-            }
-            Object::Task(task) => ("task", self.service.is_none_or(|id| task.service == id)),
-            Object::Fault(_) => return self.faults,
+        let is_wanted = |word: &&str| {
+            request.objects.iter().any(|it| it == word)
+                || request.objects.is_empty() && DEFAULT.contains(word)
+                || request.with_faults && *word == "fault"
         };
-        of_service && (self.objects.is_empty() || self.objects.iter().any(|it| it == word))
+        let WatchRequest { skip_other_services, skip_derived, .. } = *request;
+        Ok(Self {
+            words: WORDS.into_iter().filter(is_wanted).collect(),
+            service,
+            skip_other_services,
+            skip_derived,
+        })
     }
 }
 
@@ -128,6 +122,8 @@ struct OpenWatch {
     bookmarks: bool,
     /// Whether the last message was an error.
     ended: bool,
+    /// What the client was last told about each manager.
+    managers: BTreeMap<NodeId, ManagerStatus>,
 }
 
 /// A message that is built when its turn comes: those of all tasks may have gigabytes.
@@ -141,7 +137,7 @@ impl OpenWatch {
     /// must start again.
     fn list(&mut self) {
         let state = self.manager.core.history.newest();
-        let wanted = listing(&state).into_iter().filter(|event| self.filter.wants(event));
+        let wanted = self.filter.events(&State::default(), &state).into_iter();
         let queued = |event| Queued::Change { event, state: Arc::clone(&state), revision: 0 };
         self.ready = wanted.map(queued).collect();
         self.seen = state.revision();
@@ -168,14 +164,19 @@ impl OpenWatch {
         loop {
             match self.ready.pop_front() {
                 Some(Queued::Change { event, state, revision }) => {
-                    return Ok(self.message(&event, &state, revision));
+                    let (kind, object) = (event.0.into(), self.object(event.1, &state));
+                    return Ok(WatchResponse { revision, kind, object });
                 }
                 Some(Queued::Bookmark) => return Ok(self.bookmark()),
                 None => {}
             }
             self.newest.mark_unchanged();
             match self.manager.core.history.after(self.seen) {
-                Next::Step(step) => self.take(&step),
+                Next::Step(step) => {
+                    self.take(&step);
+                    tokio::task::coop::consume_budget().await;
+                }
+                Next::Wait if self.take_managers() => {}
                 Next::Lost => return Err(lost(self.seen)),
                 Next::Wait => match tokio::time::timeout_at(until, self.newest.changed()).await {
                     Ok(Ok(())) => {}
@@ -206,30 +207,47 @@ impl OpenWatch {
     /// Queues the events of a step. Only the last message has the step's revision, so that a client
     /// that is interrupted earlier gets the whole step again.
     fn take(&mut self, step: &Step) {
-        let wanted: Vec<_> = step.events.iter().filter(|event| self.filter.wants(event)).collect();
+        let wanted = self.filter.events(&step.before, &step.after);
         let last = wanted.len().saturating_sub(1);
         for (index, event) in wanted.into_iter().enumerate() {
             let revision = if index == last { step.revision } else { self.seen };
             // The objects that a removed one refers to may have been removed as well.
-            let state = if event.kind == WatchKind::Removed { &step.before } else { &step.after };
-            let (event, state) = (event.clone(), Arc::clone(state));
+            let state = if event.0 == WatchKind::Removed { &step.before } else { &step.after };
+            let state = Arc::clone(state);
             self.ready.push_back(Queued::Change { event, state, revision });
         }
         self.seen = step.revision;
     }
 
-    fn message(&self, event: &Event, state: &Arc<State>, revision: u64) -> WatchResponse {
-        let object = match &event.object {
-            Object::Node(node) => {
-                let status = self.manager.store().status();
-                watch_response::Object::Node(nodes::shown(state, node, &status))
+    /// Queues the managers whose part in Raft has changed, which no state shows. Returns whether there are any.
+    fn take_managers(&mut self) -> bool {
+        let (state, revision) = (self.manager.core.history.newest(), self.seen);
+        if self.filter.words.contains(&"node") && state.revision() == revision {
+            let status = self.manager.store().status();
+            let changed = state.manager_nodes().filter(|it| {
+                nodes::shown(&state, it, &status).manager.as_ref() != self.managers.get(&it.id)
+            });
+            self.ready.extend(changed.map(|it| Queued::Change {
+                event: (WatchKind::Updated, Subject::Node(it.id)),
+                state: Arc::clone(&state),
+                revision,
+            }));
+        }
+        !self.ready.is_empty()
+    }
+
+    fn object(&mut self, subject: Subject, state: &State) -> Option<Object> {
+        Some(match subject {
+            Subject::Node(id) => {
+                let node = nodes::shown(state, state.node(id)?, &self.manager.store().status());
+                self.managers.extend(node.manager.clone().map(|it| (id, it)));
+                Object::Node(node)
             }
-            Object::Network(it) => watch_response::Object::Network(network::network(state, it)),
-            Object::Service(it) => watch_response::Object::Service(service::service(state, it)),
-            Object::Task(it) => watch_response::Object::Task(task::task(state, it)),
-            Object::Fault(it) => watch_response::Object::Fault(fault::fault(state, it)),
-        };
-        WatchResponse { revision, kind: event.kind.into(), object: Some(object) }
+            Subject::Network(id) => Object::Network(network::network(state, state.network(id)?)),
+            Subject::Service(id) => Object::Service(service::service(state, state.service(id)?)),
+            Subject::Task(id) => Object::Task(task::task(state, state.task(id)?)),
+            Subject::Built(object) => *object,
+        })
     }
 }
 

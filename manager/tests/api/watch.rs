@@ -14,7 +14,7 @@ fn shown(message: &WatchResponse) -> (WatchKind, String) {
     let name = match &message.object {
         Some(Object::Network(network)) => network.spec.as_ref().unwrap().name.clone(),
         Some(Object::Node(node)) => node.hostname.clone(),
-        Some(Object::Service(_) | Object::Task(_) | Object::Fault(_)) | None => String::new(),
+        _ => String::new(),
     };
     (message.kind(), name)
 }

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
 use serde::{Deserialize, Serialize};
 
 use super::{JobRuns, Meta, PendingReason};
+use crate::spec::rules::NetworkRules;
 use crate::{
     id::{AttachmentId, NetworkId, NodeId, ServiceId, TaskId},
     schema::{Level, is_default},
@@ -239,6 +240,9 @@ pub struct Task {
     pub stuck: Option<PendingReason>,
     /// Whether the node has cleaned up the task, or never had it.
     pub released: bool,
+    /// The rules that were enforced when its service was removed. They hold while it stops.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub last_rules: Option<Arc<NetworkRules>>,
 }
 
 /// Cause of a task's end. Policies go by it, because programs choose their exit codes freely.

@@ -149,6 +149,8 @@ fields! {
     NamedPort: Setting("named-port"),
     Route: Phrase("route"),
     PreferNear: Setting("prefer-near"),
+    Accept: Setting("accept"),
+    Egress: Setting("egress"),
     MaxErrorRatio: Setting("max-error-ratio"),
     EndpointMode: Setting("endpoint-mode"),
     RestartCondition: Setting("restart-condition"),

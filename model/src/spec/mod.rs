@@ -26,6 +26,7 @@ mod protocol;
 mod publish;
 mod restart;
 mod route;
+pub mod rules;
 mod run;
 mod schedule;
 pub(crate) mod secret;

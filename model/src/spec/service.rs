@@ -10,6 +10,7 @@ use super::{
     UpdateConfig, check_label_count, check_name, named_port,
     port::check_ports,
     route::{Route, check_routes},
+    rules::NetworkRules,
     update::check_delay,
 };
 use crate::{id::NetworkId, schema::is_default};
@@ -196,6 +197,8 @@ pub struct ServiceSpec {
     /// The tasks that get the connections of a client, as long as one of them serves.
     #[serde(default, skip_serializing_if = "is_default")]
     pub prefer_near: Option<Near>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub rules: NetworkRules,
     pub restart: RestartPolicy,
     pub placement: Placement,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -237,6 +240,7 @@ impl ServiceSpec {
             drain_timeout: None,
             named_ports: Vec::new(),
             prefer_near: None,
+            rules: NetworkRules::default(),
             restart: RestartPolicy::default(),
             placement: Placement::default(),
             reservations: Reservations::default(),
@@ -276,6 +280,7 @@ impl ServiceSpec {
             drain_timeout: _,
             named_ports: _,
             prefer_near: _,
+            rules: _,
             restart: _,
             rollback: _,
             update: _,
@@ -375,8 +380,25 @@ impl ServiceSpec {
             on_host.or(self.mode.is_job().then_some("the service is a job")),
         )?;
         named_port::check_named_ports(&self.named_ports, self.container.host_network)?;
+        self.check_rules()?;
         self.check_namespace()?;
         self.check_networks()
+    }
+
+    fn check_rules(&self) -> Result<(), Invalid> {
+        let Some(field) = self.rules.field() else { return Ok(()) };
+        let invalid = |reason: &str, hint: &str| Err(Invalid::new(field, "", reason).hint(hint));
+        match &self.container.network_of {
+            _ if self.container.host_network => invalid(
+                "the network host cannot be filtered",
+                "use an overlay network, and publish the ports",
+            ),
+            owner if owner.is_empty() => self.rules.check(&self.container.dns),
+            owner => invalid(
+                "the service has no network of its own",
+                &format!("give the rules to {owner}"),
+            ),
+        }
     }
 
     fn check_namespace(&self) -> Result<(), Invalid> {

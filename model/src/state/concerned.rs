@@ -118,6 +118,16 @@ impl State {
         for external in externals.iter().flat_map(Pair::any) {
             touched.nodes.insert(external.node);
             touched.networks.insert(external.network);
+            // The rules of the services that a device may reach name it.
+            let allowed = external.device.iter().flat_map(|it| it.allow.keys());
+            for task in allowed
+                .filter_map(|name| next.service_named(name))
+                .flat_map(|it| next.tasks_of(it.id))
+            {
+                touched.networks.extend(
+                    task.attachments.iter().filter_map(|id| Some(next.attachment(*id)?.network)),
+                );
+            }
         }
         // Every node is part of the ingress networks.
         let publishes = services.iter().flat_map(Pair::any).any(|it| it.spec.needs_ingress());

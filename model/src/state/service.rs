@@ -146,6 +146,7 @@ impl State {
         let service = self.service(id).ok_or_else(|| not_found("service", id))?.clone();
         let tasks: Vec<_> = self.tasks_of(id).map(|task| task.id).collect();
         // Removed first, so that its tasks do not drain.
+        self.keep_rules(id);
         self.services.remove_mut(&id);
         for task in tasks {
             self.stop(task, Desired::Remove)?;
@@ -180,6 +181,7 @@ impl State {
         }
         self.check_published(own, spec)?;
         self.check_routes(own, spec)?;
+        self.check_rules(spec)?;
         self.check_fixed_addresses(own, spec)?;
         for usage in &spec.networks {
             self.network(usage.network)

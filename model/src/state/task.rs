@@ -70,6 +70,7 @@ impl State {
             ran_since: None,
             stuck: None,
             released: true,
+            last_rules: None,
         };
         self.tasks.insert_mut(id, Arc::new(task));
         Ok(Applied::of(id))

@@ -11,6 +11,7 @@ use crate::kernel::state::{Element, Field, KernelState, Netns, Object, Objects, 
 use crate::mtu;
 
 mod device;
+mod egress;
 mod forwarding;
 mod host;
 mod ingress;
@@ -48,6 +49,8 @@ pub struct Wanted {
 
 /// Key in [`Wanted::users`] of the sandboxes on encrypted networks; no link has this name.
 pub const TUNNEL_USERS: &str = "the tunnel";
+/// The same for the sandboxes with rules.
+pub const FILTER_USERS: &str = "the filters";
 
 /// The end of a veth inside a sandbox.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -92,11 +95,14 @@ pub(crate) fn outside(dataplane: &Dataplane, facts: Facts) -> Wanted {
     publish::compile(&mut host, dataplane, facts);
     ingress::compile(&mut host, dataplane);
     policy::elsewhere(&mut host, dataplane);
+    egress::compile(&mut host, dataplane);
+    wanted.users.insert(FILTER_USERS.to_owned(), dataplane.ruled.clone());
     let tunnel = tunnel::compile(&mut host, dataplane, facts);
     wanted.state.namespaces.extend(tunnel.map(|objects| (Netns::Tunnel, objects)));
     wanted.point_to_point = point_to_point::pairs(dataplane);
     if !dataplane.host.nftables {
         host.retain(|_, object| !is_filter(object));
+        egress::disconnect(&mut host, &mut wanted, dataplane);
     }
     wanted.state.namespaces.insert(Netns::Host, host);
     wanted

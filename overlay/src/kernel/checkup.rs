@@ -54,8 +54,10 @@ pub struct Checkup {
 /// Returns the number of packets that policies have dropped on this host.
 pub fn policy_drops() -> Result<u64, KernelError> {
     let mut socket = Socket::open(libc::NETLINK_NETFILTER)?;
-    let counters = ruleset::counters(&mut socket, family(Table::Bridge))?;
-    Ok(counters.get("policy-denied").copied().unwrap_or(0))
+    let of = |table| {
+        Ok(ruleset::counters(&mut socket, family(table))?.remove("policy-denied").unwrap_or(0))
+    };
+    [Table::Bridge, Table::Host].map(of).into_iter().sum()
 }
 
 /// Checks the calling thread's network namespace. Blocks for a few hundred milliseconds.

@@ -201,6 +201,14 @@ pub(crate) fn mark_overlays(socket: &mut Socket, subnets: &[IpNet]) -> Result<()
     change(socket, updates)
 }
 
+/// Returns the source and destination of each open connection.
+pub(crate) fn open_pairs(socket: &mut Socket) -> Result<Vec<(IpAddr, IpAddr)>, KernelError> {
+    socket.dump("conntrack", &all_entries(), |message, rows| {
+        let open = Entry::parse(message.body).filter(|it| it.is_open);
+        rows.extend(open.and_then(|it| Some((end(&it.original, SOURCE)?, it.destination))));
+    })
+}
+
 fn all_entries() -> Message {
     Message::new(kind(IPCTNL_MSG_CT_GET), NLM_F_REQUEST | NLM_F_DUMP, &[0; NFGENMSG_LEN])
 }

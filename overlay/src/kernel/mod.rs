@@ -39,6 +39,7 @@ pub mod state;
 pub(crate) mod sys;
 pub(crate) mod sysctl;
 pub(crate) mod tap;
+pub mod traffic;
 pub(crate) mod uapi;
 pub mod watch;
 pub(crate) mod wireguard;

@@ -29,6 +29,8 @@ pub struct Dirty {
     sandboxes: Changed,
     lost: bool,
     ours: BTreeSet<(Option<i32>, u32)>,
+    /// Netlink ports in the host whose changes are never relevant.
+    pub(crate) ignored: BTreeSet<u32>,
     names: BTreeMap<i32, Option<String>>,
 }
 
@@ -63,7 +65,9 @@ impl Dirty {
             return false;
         }
         match nsid {
-            None => true,
+            None => {
+                message.kind >> 8 != NFNL_SUBSYS_NFTABLES || !self.ignored.contains(&message.port)
+            }
             Some(_) if matches!(message.kind, RTM_NEWNETCONF | RTM_DELNETCONF) => false,
             Some(id) => match self.names.get(&id) {
                 Some(key) => {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use crate::compile::{TUNNEL_USERS, Wanted};
 use crate::kernel::KernelError;
 use crate::kernel::state::{Fdb, Field, Netns, Object, Op};
+use crate::{compile::FILTER_USERS, kernel::state::Set};
 
 #[derive(Clone, Debug, Default)]
 pub struct Report {
@@ -75,6 +76,12 @@ pub(super) fn affected(failed: &[Failure], wanted: &Wanted) -> BTreeMap<String, 
             Object::Namespace | Object::Wire(_) => vec![TUNNEL_USERS],
             Object::Link(name, _) => vec![name.as_str()],
             Object::Switch(switch) => vec![switch.name.as_str()],
+            Object::Table(..) => vec![FILTER_USERS],
+            Object::Element(element)
+                if matches!(element.set, Set::Restricted4 | Set::Restricted6) =>
+            {
+                vec![FILTER_USERS]
+            }
             Object::Element(element) => {
                 let names = element.key.iter().filter_map(|field| match field {
                     Field::Name(name) => Some(name.as_str()),

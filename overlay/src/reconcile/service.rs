@@ -20,6 +20,7 @@ use crate::kernel::KernelError;
 use crate::kernel::engine::{Process, WireEngine};
 use crate::kernel::linux::LinuxKernel;
 use crate::kernel::queue::Queue;
+use crate::kernel::traffic::TrafficSets;
 use crate::kernel::watch::{Changed, Dirty, Watcher};
 
 /// Most calls that wait for the thread. Each caller waits for its answer, so there are never more
@@ -36,6 +37,7 @@ pub struct Reconciler {
     wake: Arc<EventFd>,
     thread: Option<JoinHandle<()>>,
     changes: watch::Receiver<u64>,
+    dirty: Arc<Mutex<Dirty>>,
     _watcher: Watcher,
 }
 
@@ -102,12 +104,12 @@ impl Reconciler {
         let (calls, receiver) = mpsc::channel(WAITING_CALLS);
         let wake = EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK);
         let wake = Arc::new(wake.map_err(|errno| ReconcilerError::Thread(errno.into()))?);
-        let woken = Arc::clone(&wake);
+        let (woken, told) = (Arc::clone(&wake), Arc::clone(&dirty));
         let thread = std::thread::Builder::new().name("weft-dataplane".to_owned());
         let thread =
-            thread.spawn(move || serve(KernelReconciler::new(kernel), receiver, &woken, &dirty));
+            thread.spawn(move || serve(KernelReconciler::new(kernel), receiver, &woken, &told));
         let thread = Some(thread.map_err(ReconcilerError::Thread)?);
-        Ok(Self { calls: Some(calls), wake, thread, changes, _watcher: watcher })
+        Ok(Self { calls: Some(calls), wake, thread, changes, dirty, _watcher: watcher })
     }
 
     /// Observes, plans and applies; continues after failures. Changes that the kernel has reported
@@ -162,6 +164,14 @@ impl Reconciler {
     fn wake_thread(&self) {
         // Fails only if the counter is full, and then the thread wakes anyway.
         let _ = self.wake.write(1);
+    }
+
+    /// Opens the sets of the calling thread's network namespace that are not reconciled. Their changes
+    /// cause no notification.
+    pub fn traffic_sets(&self) -> Result<TrafficSets, ReconcilerError> {
+        let sets = TrafficSets::open().map_err(ReconcilerError::Open)?;
+        lock(&self.dirty).ignored.insert(sets.0.port());
+        Ok(sets)
     }
 
     /// Returns notifications of changes from now on.

@@ -164,7 +164,19 @@ impl Environment for v1::WatchResponse {
         match &mut self.object {
             Some(Object::Service(service)) => service.hide_environment(),
             Some(Object::Task(task)) => task.hide_environment(),
-            Some(Object::Node(_) | Object::Network(_) | Object::Fault(_)) | None => {}
+            Some(
+                Object::Node(_)
+                | Object::Network(_)
+                | Object::Fault(_)
+                | Object::Secret(_)
+                | Object::Config(_)
+                | Object::Route(_)
+                | Object::Policy(_)
+                | Object::Device(_)
+                | Object::Binding(_)
+                | Object::VolumeMove(_),
+            )
+            | None => {}
         }
     }
 }

@@ -71,6 +71,8 @@ pub(super) fn path(field: &Field) -> String {
         F::AcmeCa => "acme_ca",
         F::MaxErrorRatio => "spec.max_error_ratio",
         F::TrustedProxy => "trusted_proxies",
+        F::Accept => "spec.rules.accept",
+        F::Egress => "spec.rules.egress",
         F::PreferNear => "spec.prefer_near",
         F::DownAfter => "spec.down_after",
         F::EndpointMode => "spec.endpoint_mode",

@@ -28,12 +28,6 @@ pub fn serves(state: &State, task: &Task) -> bool {
     task.is_ready() && down_node(state, task).is_none()
 }
 
-/// Returns whether a change of a node changes how its tasks and their services are shown.
-pub fn changes_tasks(old: &Node, new: &Node) -> bool {
-    let shown = |node: &Node| (node.state == NodeState::Down, is_paused(node));
-    shown(old) != shown(new)
-}
-
 pub(super) fn is_paused(node: &Node) -> bool {
     node.spec.availability == Availability::Pause
 }

@@ -36,6 +36,7 @@ pub fn spec(spec: &ServiceSpec) -> v1::ServiceSpec {
         drain_timeout,
         named_ports,
         prefer_near,
+        rules,
         restart,
         placement,
         reservations,
@@ -74,6 +75,7 @@ pub fn spec(spec: &ServiceSpec) -> v1::ServiceSpec {
         reservations: self::reservations(*reservations),
         rollback: rollback.as_ref().map(self::update),
         update: Some(self::update(update)),
+        rules: super::rules::rules(rules),
         max_error_ratio: max_errors_ppm.map(ratio),
     }
 }
@@ -114,6 +116,7 @@ pub fn spec_of<E: From<Invalid>>(
         drain_timeout,
         named_ports,
         prefer_near,
+        rules,
         restart,
         placement,
         reservations,
@@ -165,6 +168,7 @@ pub fn spec_of<E: From<Invalid>>(
         reservations: reservations_of(reservations.unwrap_or_default()),
         rollback: rollback.map(|wire| update_of(ROLLBACK, Some(&wire))).transpose()?,
         update: update_of(UPDATE, update.as_ref())?,
+        rules: super::rules::rules_of(rules.as_ref())?,
         max_errors_ppm: max_error_ratio.map(|it| ppm(Field::MaxErrorRatio, it)).transpose()?,
         force_update: 0,
         unused_log: unused_log::of(wire),

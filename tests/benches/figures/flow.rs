@@ -60,7 +60,7 @@ pub fn big_tcp(bench: &Bench) {
 }
 
 /// Creates the network `flowNUMBER`, and connects a container on n2 to one on n1.
-fn prepare(cluster: &dyn Cluster, number: u8) -> Stream {
+pub fn prepare(cluster: &dyn Cluster, number: u8) -> Stream {
     let (name, prefix) = (format!("flow{number}"), format!("10.31.{number}."));
     cluster.network(&name, &format!("{prefix}0/24"));
     cluster.create(&name, &name, &["--mode", "global"], &["sleep", "1000000"]);

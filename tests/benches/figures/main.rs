@@ -10,6 +10,7 @@ mod anywhere;
 mod bridge;
 mod cluster;
 mod connections;
+mod counting;
 mod create;
 mod crowd;
 mod edge;
@@ -44,8 +45,9 @@ mod volumes;
 use std::process::ExitCode;
 
 /// All figures by name.
-const FIGURES: [(&str, fn(&figure::Bench)); 30] = [
+const FIGURES: [(&str, fn(&figure::Bench)); 31] = [
     ("flow", flow::run),
+    ("counting", counting::run),
     ("big-tcp", flow::big_tcp),
     ("balancing", services::balancing),
     ("propagation", services::propagation),

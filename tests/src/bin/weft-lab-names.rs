@@ -5,19 +5,21 @@
 use std::{
     fs::OpenOptions,
     io::Write as _,
-    net::{Ipv4Addr, UdpSocket},
+    net::{IpAddr, UdpSocket},
 };
 
 /// Size of a DNS header in bytes (RFC 1035, section 4.1.1).
 const HEADER: usize = 12;
-const TYPE_A: [u8; 2] = [0, 1];
+const TYPE_A: u8 = 1;
+const TYPE_CNAME: u8 = 5;
+const TYPE_AAAA: u8 = 28;
 
 fn main() -> std::io::Result<()> {
     let args: Vec<String> = std::env::args().collect();
     let [_, listen, address, log] = args.as_slice() else {
         return Err(std::io::Error::other("usage: weft-lab-names LISTEN ADDRESS LOG"));
     };
-    let address: Ipv4Addr = address.parse().map_err(std::io::Error::other)?;
+    let address: IpAddr = address.parse().map_err(std::io::Error::other)?;
     let mut log = OpenOptions::new().create(true).append(true).open(log)?;
     let socket = UdpSocket::bind(listen)?;
     let mut buffer = [0; 1500];
@@ -26,7 +28,13 @@ fn main() -> std::io::Result<()> {
         if let Some((name, end)) = question(&buffer[..length]) {
             // Forwarders randomize the case of names to detect forged responses.
             writeln!(log, "{}", name.to_lowercase())?;
-            socket.send_to(&answer(&buffer[..end], address), peer)?;
+            // `192-0-2-1.example` and `fd00--1.example` name their own addresses.
+            let label = name.split('.').next().unwrap_or_default();
+            let own = label.replace('-', ".").parse().or(label.replace('-', ":").parse());
+            socket.send_to(
+                &answer(&buffer[..end], own.unwrap_or(address), name.contains(".alias.")),
+                peer,
+            )?;
         }
     }
 }
@@ -47,15 +55,34 @@ fn question(packet: &[u8]) -> Option<(String, usize)> {
 }
 
 /// Returns a response with one A record, or without records for other types.
-fn answer(question: &[u8], address: Ipv4Addr) -> Vec<u8> {
-    let known = question[question.len() - 4..question.len() - 2] == TYPE_A;
+fn answer(question: &[u8], address: IpAddr, is_alias: bool) -> Vec<u8> {
+    let (kind, data) = match address {
+        IpAddr::V4(v4) => (TYPE_A, v4.octets().to_vec()),
+        IpAddr::V6(v6) => (TYPE_AAAA, v6.octets().to_vec()),
+    };
+    let known = question[question.len() - 4..question.len() - 2] == [0, kind];
     let mut packet = question.to_vec();
-    // Response, recursion available, no error, one question.
-    packet[2..HEADER].copy_from_slice(&[0x81, 0x80, 0, 1, 0, u8::from(known), 0, 0, 0, 0]);
+    packet[2..HEADER].copy_from_slice(&[
+        0x81,
+        0x80,
+        0,
+        1,
+        0,
+        u8::from(known) + u8::from(is_alias),
+        0,
+        0,
+        0,
+        0,
+    ]);
+    let mut add = |owner: &[u8], kind, data: &[u8]| {
+        packet.extend([owner, &[0, kind, 0, 1, 0, 0, 0, 60, 0, data.len() as u8], data].concat())
+    };
+    let (asked, target) = (&[0xc0, HEADER as u8][..], &b"\x03cdn\x07example\0"[..]);
+    if is_alias {
+        add(asked, TYPE_CNAME, target);
+    }
     if known {
-        // Pointer to the name in the question, A, IN, 60 seconds, four bytes.
-        packet.extend([0xc0, HEADER as u8, 0, 1, 0, 1, 0, 0, 0, 60, 0, 4]);
-        packet.extend(address.octets());
+        add(if is_alias { target } else { asked }, kind, &data);
     }
     packet
 }

@@ -55,7 +55,24 @@ fn guide_with_etcd_passes_with_the_package_from_a_wheel() {
     }
     let [image, test] = steps[..] else { panic!("unexpected steps: {steps:?}") };
     user.sh(image);
+    let validate = |kind: &str, file: &str| {
+        let code = "import sys, jsonschema, yaml; jsonschema.validate(yaml.safe_load(open(sys.argv[1])), yaml.safe_load(sys.stdin))";
+        user.run(&["sh", "-c", &format!("weft schema {kind} | python -c '{code}' {file}")])
+    };
+    validate("lab", "lab.yml").ok();
+    validate("stack", "etcd.yml").ok();
+    validate("stack", concat!(env!("CARGO_MANIFEST_DIR"), "/../cli/src/stack_file/full.yml")).ok();
+    assert!(validate("stack", "lab.yml").stderr.contains("'nodes', 'stacks' do not match"));
     user.pytest(test);
+}
+
+#[test]
+fn lines_of_the_manual_generate_a_client() {
+    let blocks = || include_str!("../../../docs/reference/api.md").lines();
+    let generate =
+        blocks().find(|it| it.starts_with("python -m grpc_tools")).expect("the page has it");
+    let import = blocks().find(|it| it.starts_with("from weft.v1")).expect("the page has it");
+    User::new().run(&["bash", "-ec", &format!("cd source; {generate}; python -c '{import}'")]).ok();
 }
 
 /// A directory with the sources of the package in `source`; Python imports from its `site`.

@@ -5,6 +5,7 @@
 
 mod anywhere;
 mod client;
+mod closing;
 mod events;
 mod journal;
 mod moves;

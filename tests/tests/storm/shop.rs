@@ -138,6 +138,13 @@ impl Shop {
     }
 
     pub fn deploy_file(&self, file: &str, tags: &Tags, monitor: &str, flags: &[&str]) -> Output {
+        let file = format!("{FILES}/{file}");
+        let deploy = [&["stack", "deploy", "-c", &file], flags, &["shop"]].concat();
+        self.with_variables(tags, monitor, self.console().weft_argv(&deploy))
+    }
+
+    /// Runs a command with the variables of the stack file.
+    pub fn with_variables(&self, tags: &Tags, monitor: &str, command: Vec<String>) -> Output {
         let mut argv = vec![
             "env".to_owned(),
             format!("WEFT_HOST={}", self.console().uri()),
@@ -148,9 +155,7 @@ impl Shop {
         argv.extend(tags.iter().map(|(it, tag)| format!("{}={tag}", it.key().to_uppercase())));
         // A deployment that never ends must fail with a time line, too.
         argv.extend(["timeout", "120"].map(str::to_owned));
-        let file = format!("{FILES}/{file}");
-        let deploy = [&["stack", "deploy", "-c", &file], flags, &["shop"]].concat();
-        argv.extend(self.console().weft_argv(&deploy));
+        argv.extend(command);
         self.console().run(&argv.iter().map(String::as_str).collect::<Vec<_>>())
     }
 

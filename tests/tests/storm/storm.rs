@@ -18,16 +18,16 @@ const STEP: Duration = Duration::from_millis(250);
 /// `RestartSec` of the systemd unit.
 const RESTART: Duration = Duration::from_secs(2);
 /// How long the first batch of the application is watched.
-const MONITOR: &str = "2s";
+pub const MONITOR: &str = "2s";
 /// The same for releases that fail late: only a fault that shows within this time can be stopped
 /// at the first batch.
 const LONG_MONITOR: &str = "40s";
 
 pub struct Storm {
     client: Option<Client>,
-    shop: Shop,
+    pub shop: Shop,
     /// The good release of each service.
-    tags: Tags,
+    pub tags: Tags,
     /// The running tasks when the cluster last settled.
     tasks: BTreeSet<Task>,
     /// The host that has the database's volume.
@@ -161,7 +161,7 @@ impl Storm {
     }
 
     /// Waits until requests are served, and ends these outages.
-    fn recover(&self, excuses: &[Excuse]) {
+    pub fn recover(&self, excuses: &[Excuse]) {
         let since = self.journal.now();
         wait("requests are served", || self.journal.recover(excuses, since));
     }

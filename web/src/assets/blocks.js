@@ -35,28 +35,31 @@ function chart({ title, now, peak, values }, points) {
     html("small", {}, values.length ? `Last ${minutes} minutes, peak ${peak}` : "Not measured"));
 }
 
-function curve([left, right]) {
+function curve([left, right], bad) {
   const start = left.x + BOX.width;
-  const middle = (start + right.x) / 2;
-  const d = `M${start} ${left.y}C${middle} ${left.y} ${middle} ${right.y} ${right.x} ${right.y}`;
-  return svg("path", { d, ...health(right.bad) });
+  // A line within one column ends on the right side too.
+  const end = left.x === right.x ? start : right.x;
+  const middle = left.x === right.x ? start + BOX.row : end - (BOX.column - BOX.width) / 2;
+  const d = `M${start} ${left.y}C${middle} ${left.y} ${middle} ${right.y} ${end} ${right.y}`;
+  return svg("path", { d, ...health(bad || right.bad) });
 }
 
 function box({ text, to, bad, note, x, y }) {
   const name = text.length > BOX.characters ? `${text.slice(0, BOX.characters - 1)}…` : text;
-  return svg("a", { href: `#/${to}`, ...health(bad), transform: `translate(${x} ${y})` },
+  return svg("a", { ...(to && { href: `#/${to}` }), ...health(bad), transform: `translate(${x} ${y})` },
     svg("title", {}, text),
     svg("rect", { y: -BOX.height / 2, width: BOX.width, height: BOX.height, rx: 6 }),
     svg("text", { x: 10, y: 4 }, name),
     svg("text", { x: BOX.width - 10, y: 4, class: "note", "text-anchor": "end" }, note));
 }
 
-function map({ columns, lines }) {
+function map({ columns, lines, bad_lines }) {
   const left = (column) => 2 + column * BOX.column;
   const places = new Map(columns.flatMap(([, boxes], column) =>
-    boxes.map(([it, note], row) => [it.to, { ...it, note, x: left(column), y: 8 + (row + 1) * BOX.row }])));
+    boxes.map(([it, note], row) => [it.to ?? it.text, { ...it, note, x: left(column), y: 8 + (row + 1) * BOX.row }])));
   // Both ends draw a line, so that either can highlight it.
-  const curves = ({ to }) => lines.filter((ends) => ends.includes(to)).map((ends) => curve(ends.map((it) => places.get(it))));
+  const curves = ({ to, text }) => [lines, bad_lines].flatMap((all, bad) =>
+    all.filter((ends) => ends.includes(to ?? text)).map((ends) => curve(ends.map((it) => places.get(it)), bad)));
   const height = Math.max(0, ...[...places.values()].map(({ y }) => y)) + BOX.height;
   return html("section", {},
     svg("svg", { class: "map", viewBox: `0 0 ${left(2) + BOX.width + 2} ${height}` },

@@ -84,5 +84,5 @@ fn map(all: &Overview) -> Block {
     });
     let lines =
         pairs.filter_map(|[a, b]| Some([addresses.get(a)?.clone(), addresses.get(b)?.clone()]));
-    Block::Map { columns: columns.into(), lines: lines.collect() }
+    Block::Map { columns: columns.into(), lines: lines.collect(), bad_lines: Vec::new() }
 }

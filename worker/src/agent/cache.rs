@@ -265,6 +265,7 @@ mod tests {
                 networks: [].into(),
                 ports: Vec::new(),
                 prefer_near: None,
+                one_off: None,
             };
             (Key::Service(ServiceId::from_bytes(id)), Item::Service(item.into()))
         };

@@ -30,7 +30,8 @@ impl TraceService for Sources {
         let faults = self.faults.as_ref().map(|faults| faults.in_force()).unwrap_or_default();
         let hops = blocking(move || {
             let assigned = AssignmentIndex::new(&assignments);
-            Trace { netns, etc, assigned, faults, port, ipv6 }.run(&destination)
+            Trace { netns, etc, assigned, faults, port, ipv6, task: found.id.as_str().parse().ok() }
+                .run(&destination)
         });
         Ok(Response::new(TraceResponse { hops: hops.await? }))
     }

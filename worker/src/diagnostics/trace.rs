@@ -2,6 +2,7 @@
 //! from the container's network namespace show whether they work.
 
 mod lookup;
+mod rules;
 
 use std::{
     fs::File,
@@ -14,7 +15,7 @@ use std::{
 
 use nix::sched::{CloneFlags, setns};
 use weft_model::{
-    ServiceId,
+    ServiceId, TaskId,
     assignments::{EndpointItem, Visibility},
     spec::{EndpointMode, Near, Protocol},
 };
@@ -37,6 +38,8 @@ pub(crate) struct Trace<'a> {
     pub port: u16,
     /// Whether a name stands only for its IPv6 addresses.
     pub ipv6: bool,
+    /// The container's task, if it has one.
+    pub task: Option<TaskId>,
 }
 
 fn passed(kind: &str, text: String) -> TraceHop {
@@ -84,6 +87,11 @@ impl Trace<'_> {
         let Some((own, service)) = own.and_then(|own| Some((own, self.service_at(own, first)?)))
         else {
             hops.extend(own.and_then(|own| self.preference(own, self.listing(destination, own)?)));
+            if network.is_some_and(|it| {
+                it.subnets.iter().all(|(cidr, gateway)| !cidr.contains(&first) || *gateway == first)
+            }) {
+                hops.extend(self.egress_rule(destination, first)?);
+            }
             hops.extend(self.targets(own, &addresses));
             return Ok(());
         };
@@ -114,6 +122,9 @@ impl Trace<'_> {
     fn resolve(&self, name: &str, hops: &mut Vec<TraceHop>) -> Result<Vec<IpAddr>, TraceHop> {
         let found = self.inside(|| lookup::resolve(&self.etc, name, self.ipv6));
         let (addresses, origin) = found.map_err(|error| {
+            if let Some(denial) = self.denied_name(name) {
+                return denial;
+            }
             let with = if self.ipv6 { " with IPv6" } else { "" };
             let hint =
                 format!("check that both share a network{with}: weft network inspect NETWORK");
@@ -188,9 +199,9 @@ impl Trace<'_> {
         if faults.iter().any(|hop| hop.failed) {
             return [vec![passed("link", link)], faults].concat();
         }
-        if silent && !self.is_allowed(own, peer) {
-            let text = format!("no policy allows this connection to {name}");
-            return vec![passed("link", link), failed("policy", text, "weft policy ls")];
+        let rule = self.accept_rule(own, peer, name).filter(|hop| silent || !hop.failed);
+        if let Some(denial) = rule.clone().filter(|hop| hop.failed) {
+            return vec![passed("link", link), denial];
         }
         // Unlike a task, an attachment is a member even while nothing has its address.
         let (is_here, is_attachment) = (self.is_here(peer), peer.service.is_none());
@@ -211,7 +222,7 @@ impl Trace<'_> {
             return vec![failed("link", format!("{link}: {why}"), "weft doctor")];
         }
         let target = self.target(&format!("{name} at "), to, &result);
-        [vec![passed("link", link)], faults, vec![target]].concat()
+        [vec![passed("link", link)], faults, Vec::from_iter(rule), vec![target]].concat()
     }
 
     /// Returns a hop for each fault on the way there or back. Those that can stop a probe are blamed
@@ -252,18 +263,6 @@ impl Trace<'_> {
             _ => "the physical network".to_owned(),
         };
         format!("{way} to node {}", peer.vtep)
-    }
-
-    fn is_allowed(&self, own: &EndpointItem, peer: &EndpointItem) -> bool {
-        let network = self.assigned.networks.get(&peer.network);
-        let policies = network.into_iter().flat_map(|it| &it.policies);
-        let mut policies = policies.filter(|it| Some(it.to) == peer.service).peekable();
-        policies.peek().is_none()
-            || policies.any(|it| {
-                let has_port =
-                    it.ports.is_empty() || it.ports.contains(&(Protocol::Tcp, self.port));
-                has_port && it.from.is_some() && it.from == own.service
-            })
     }
 
     fn target(&self, label: &str, to: IpAddr, result: &io::Result<Duration>) -> TraceHop {

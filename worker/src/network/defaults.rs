@@ -31,6 +31,8 @@ pub struct Defaults {
     pub nftables: bool,
     /// Whether containers get all VIPs at their start, however many they are.
     pub preload_vips: bool,
+    /// Whether the connections of containers on overlays are recorded.
+    pub flows: bool,
     /// DNS servers of containers, instead of the host's.
     pub dns: Vec<IpAddr>,
     /// Search domains, instead of the host's.
@@ -57,6 +59,7 @@ impl Default for Defaults {
             overlay_routes: false,
             nftables: true,
             preload_vips: false,
+            flows: true,
             dns: Vec::new(),
             dns_search: Vec::new(),
             dns_options: Vec::new(),

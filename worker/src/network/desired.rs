@@ -37,6 +37,7 @@ mod tunnel;
 mod view;
 pub(crate) mod way_out;
 
+pub(crate) use policy::Party;
 pub use services::ServiceTables;
 pub use silent::without_unreachable;
 pub use view::NetworkView;
@@ -211,6 +212,7 @@ impl<'a> AssignmentIndex<'a> {
             ..Dataplane::default()
         };
         self.add_ingress(node.id, &mut plane);
+        self.add_rules(node.id, &mut plane);
         plane
     }
 

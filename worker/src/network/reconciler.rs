@@ -12,7 +12,10 @@ use weft_dns::{Server, files::Overrides};
 use weft_model::{State, object::Holder};
 use weft_proto::vital;
 
-use super::{defaults::Defaults, desired::LocalSandbox, faults::Faults, tunnel::LocalTunnel};
+use super::{
+    defaults::Defaults, desired::LocalSandbox, faults::Faults, traffic::Traffic,
+    tunnel::LocalTunnel,
+};
 use crate::{cluster::Assigned, host::resolv_conf::HostConf};
 
 mod errors;
@@ -48,6 +51,8 @@ pub struct DataplaneReconciler {
     status: watch::Receiver<ReconcileStatus>,
     /// `None` in simulations.
     pub faults: Option<Arc<Faults>>,
+    /// `None` in simulations.
+    pub traffic: Option<Arc<Traffic>>,
 }
 
 /// This node's own networks and containers, as input for the loop.
@@ -72,11 +77,15 @@ impl DataplaneReconciler {
         let (sandboxes, wanted) = watch::channel(adopted);
         let (status_sender, status) = watch::channel(ReconcileStatus::default());
         let (repairs, faults) = (Repairs::default(), kernel.faults());
+        let traffic = kernel.traffic();
+        if let Some(traffic) = &traffic {
+            names.filter(traffic.clone());
+        }
         let task = tokio::spawn(vital::endless(
             "data plane",
             Loop { kernel, assigned, own, end, wanted, names, host, status_sender, repairs }.run(),
         ));
-        Self { _task: AbortOnDropHandle::new(task), sandboxes, status, faults }
+        Self { _task: AbortOnDropHandle::new(task), sandboxes, status, faults, traffic }
     }
 
     /// Adds or changes a sandbox.

@@ -93,7 +93,8 @@ impl Worker {
         };
         let own = local::Opened::open(&config.state_dir, config.defaults.clone())?;
         let choice = choose(config.wireguard, config.run_dir.clone()).await?;
-        let kernel = LiveKernel::open(&config.run_dir, port_holders)?;
+        let kernel =
+            LiveKernel::open(&config.state_dir, &config.run_dir, &config.defaults, port_holders)?;
         let firewalls = kernel.firewalls();
         let shared_port = kernel.shared_port();
         let run_key = RunKey::open(&config.run_dir, config.encrypt).map_err(StartError::RunKey)?;
@@ -234,6 +235,9 @@ impl Worker {
         running.spawn(vital::endless("network drivers", Arc::clone(&context.drivers).run()));
         if let Some(faults) = &context.reconciler.faults {
             running.spawn(vital::endless("faults", Arc::clone(faults).run()));
+        }
+        if let Some(traffic) = &context.reconciler.traffic {
+            running.spawn(vital::endless("flows", Arc::clone(traffic).run()));
         }
         if let Some(local) = &local {
             running.spawn(vital::endless("network plugins", Arc::clone(local).follow_plugins()));

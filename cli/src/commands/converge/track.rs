@@ -202,14 +202,7 @@ impl Tracker {
                 self.tasks.insert(task.id.clone(), task);
             }
             // Not subscribed to; bookmarks have no object.
-            Some(
-                Object::Service(_)
-                | Object::Task(_)
-                | Object::Node(_)
-                | Object::Network(_)
-                | Object::Fault(_),
-            )
-            | None => {}
+            _ => {}
         }
     }
 

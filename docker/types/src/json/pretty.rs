@@ -58,6 +58,14 @@ pub fn service(service: &v1::Service) -> String {
     page.text("Ports:\t", &port::text(&service.ports));
     page.list("Named Ports:", &Vec::from_iter(spec.named_ports.iter().map(named_port::text)), " ");
     page.text("Prefer Near:", &spec.prefer_near);
+    if let Some(rules) = &spec.rules {
+        for (title, list) in [("Accept:", &rules.accept), ("Egress:", &rules.egress)] {
+            let Some(list) = list else { continue };
+            let list =
+                if list.rules.is_empty() { "none".to_owned() } else { list.rules.join(", ") };
+            page.text(title, &(list + if rules.audit { " (audit)" } else { "" }));
+        }
+    }
     service.stuck.iter().for_each(|stuck| page.line("Stuck:\t", &stuck.reason));
     page.span("Drain Timeout:", spec.drain_timeout);
     for warning in service.warnings.iter().cloned().chain(unused_log::of(&spec).warnings()) {

@@ -23,11 +23,18 @@ objects! {
         "Mode" mode: ServiceMode,
         "Schedule" schedule: Option<Schedule> [omitempty unsupported],
         "MaxErrorRatio" max_error_ratio: Option<f64> [omitempty unsupported],
+        "Rules" rules: Option<Rules> [omitempty unsupported],
         "EndpointSpec" endpoint: EndpointSpec,
         "UpdateConfig" update: Option<UpdateConfig> [omitempty],
         "RollbackConfig" rollback: Option<UpdateConfig> [omitempty],
         /// The place of the networks before version 1.25.
         "Networks" networks: Vec<NetworkAttachment> [omitempty],
+    }
+
+    pub struct Rules: Read {
+        "Accept" accept: Option<Vec<String>>,
+        "Egress" egress: Option<Vec<String>>,
+        "Audit" audit: bool,
     }
 
     pub struct ServiceMode: Read {
@@ -91,6 +98,7 @@ impl ServiceSpec {
             // `weft route inspect` shows these.
             routes: _,
             max_error_ratio,
+            rules,
             // These come in a header, and are never shown.
             registry_credentials: _,
         } = spec;
@@ -100,6 +108,13 @@ impl ServiceSpec {
             template: TaskSpec::new(spec, view),
             mode: ServiceMode::new(mode.and_then(|mode| mode.mode)),
             schedule: schedule.clone().and_then(|it| view.own(Schedule::new(it))),
+            rules: rules.clone().and_then(|v1::NetworkRules { accept, egress, audit }| {
+                view.own(Rules {
+                    accept: accept.map(|it| it.rules),
+                    egress: egress.map(|it| it.rules),
+                    audit,
+                })
+            }),
             max_error_ratio: max_error_ratio.and_then(|it| view.own(it)),
             endpoint: EndpointSpec::new(spec, view),
             update: update.map(UpdateConfig::new),
@@ -122,6 +137,7 @@ impl ServiceSpec {
             networks,
             schedule: _,
             max_error_ratio: _,
+            rules: _,
         } = self;
         if !name.is_empty() {
             spec.name = name;

@@ -39,7 +39,7 @@ pub(super) fn planned(
     shown
 }
 
-pub(super) fn started(state: &State, found: &VolumeMove) -> v1::VolumeMove {
+pub(crate) fn started(state: &State, found: &VolumeMove) -> v1::VolumeMove {
     let (spec, MoveProgress { size, copied, copied_last }) = (&found.spec, found.progress);
     let is_measured = size > 0 || found.stopped.is_some();
     let mut shown = v1::VolumeMove {

@@ -2,12 +2,12 @@
 
 use std::net::Ipv4Addr;
 
-use ipnet::{Ipv4Net, Ipv4Subnets};
+use ipnet::{IpNet, Ipv4Net, Ipv4Subnets};
 
 use super::sets::{Element, Field, Kind, Set};
 use super::{NAME, family, message};
 use crate::kernel::KernelError;
-use crate::kernel::codec::{Message, attribute, attributes, get_text};
+use crate::kernel::codec::{Message, attribute, attributes, get_text, octets};
 use crate::kernel::socket::Socket;
 use crate::kernel::uapi::*;
 use crate::names::Mac;
@@ -16,7 +16,7 @@ use crate::names::Mac;
 const REGISTER: usize = 4;
 const IFNAMSIZ: usize = 16;
 /// Most elements of one message: a list's length has 16 bits, which is enough for this many of our
-/// largest elements (80 bytes).
+/// largest elements (108 bytes).
 const PER_MESSAGE: usize = 400;
 
 fn width(kind: Kind) -> usize {
@@ -49,6 +49,7 @@ pub(crate) fn encode(fields: &[Field]) -> Vec<u8> {
             Field::Word(word) => bytes.extend(word),
             Field::Vni(vni) => bytes.extend(&vni.to_be_bytes()[1..]),
             Field::Prefix(net) => bytes.extend(net.network().octets()),
+            Field::Range(net) => bytes.extend(octets(net.network())),
         }
         if fields.len() > 1 {
             bytes.resize(bytes.len().next_multiple_of(REGISTER), 0);
@@ -85,18 +86,42 @@ fn decode(kinds: &[Kind], bytes: &[u8]) -> Option<Vec<Field>> {
 
 /// Reads the elements of a set. A missing set has none.
 pub(crate) fn dump(socket: &mut Socket, set: Set) -> Result<Vec<Element>, KernelError> {
+    let found = dump_with(socket, set, is_end)?;
+    Ok(match set.key() == [Kind::Prefix] {
+        true => prefixes(set, &found),
+        false => found.into_iter().map(|(element, _)| element).collect(),
+    })
+}
+
+/// Reads the elements of a set, each with the packets that its counter has seen.
+pub(crate) fn dump_counted(
+    socket: &mut Socket,
+    set: Set,
+) -> Result<Vec<(Element, u64)>, KernelError> {
+    dump_with(socket, set, |element| {
+        let packets = super::expression::nested(
+            element,
+            &[NFTA_SET_ELEM_EXPR, NFTA_EXPR_DATA, NFTA_COUNTER_PACKETS],
+        );
+        packets.and_then(|it| it.try_into().ok()).map_or(0, u64::from_be_bytes)
+    })
+}
+
+fn dump_with<T>(
+    socket: &mut Socket,
+    set: Set,
+    more: fn(&[u8]) -> T,
+) -> Result<Vec<(Element, T)>, KernelError> {
     let mut question = message(NFT_MSG_GETSETELEM, NLM_F_REQUEST | NLM_F_DUMP, family(set.table()));
     question.text(NFTA_SET_ELEM_LIST_TABLE, NAME).text(NFTA_SET_ELEM_LIST_SET, set.name());
     let elements = socket.dump("nftables elements", &question, |message, rows| {
         let list =
             attribute(message.body, NFGENMSG_LEN, NFTA_SET_ELEM_LIST_ELEMENTS).unwrap_or(&[]);
-        rows.extend(attributes(list, 0).filter_map(|(_, it)| Some((parse(set, it)?, is_end(it)))));
+        rows.extend(attributes(list, 0).filter_map(|(_, it)| Some((parse(set, it)?, more(it)))));
     });
     match elements {
-        Ok(found) if set.key() == [Kind::Prefix] => Ok(prefixes(set, &found)),
-        Ok(found) => Ok(found.into_iter().map(|(element, _)| element).collect()),
         Err(KernelError::Refused { errno: libc::ENOENT, .. }) => Ok(Vec::new()),
-        Err(error) => Err(error),
+        other => other,
     }
 }
 
@@ -121,7 +146,15 @@ fn prefixes(set: Set, bounds: &[(Element, bool)]) -> Vec<Element> {
 
 fn parse(set: Set, element: &[u8]) -> Option<Element> {
     let data = |kind| attribute(attribute(element, 0, kind)?, 0, NFTA_DATA_VALUE);
-    let key = decode(set.key(), data(NFTA_SET_ELEM_KEY)?)?;
+    let mut key = decode(set.key(), data(NFTA_SET_ELEM_KEY)?)?;
+    if let Some(end) = data(NFTA_SET_ELEM_KEY_END) {
+        for (field, last) in key.iter_mut().zip(decode(set.key(), end)?) {
+            if let Some((first, last)) = field.address().zip(last.address()) {
+                let mut prefixes = std::iter::successors(Some(IpNet::from(first)), IpNet::supernet);
+                *field = Field::Range(prefixes.find(|it| it.contains(&last))?);
+            }
+        }
+    }
     let value = decode(set.value(), data(NFTA_SET_ELEM_DATA).unwrap_or(&[]))?;
     Some(Element { set, key, value })
 }
@@ -143,7 +176,26 @@ pub(crate) fn change(kind: u16, set: Set, elements: &[&Element]) -> Vec<Message>
     chunks.collect()
 }
 
+fn write_ranges(list: &mut Message, key: &[Field]) {
+    let last = Vec::from_iter(key.iter().map(|field| match field {
+        Field::Range(net) => net.broadcast().into(),
+        Field::Protocol(0) => Field::Protocol(u8::MAX),
+        Field::Port(0) => Field::Port(u16::MAX),
+        single => single.clone(),
+    }));
+    list.nest(NFTA_LIST_ELEM, |item| {
+        for (kind, fields) in [(NFTA_SET_ELEM_KEY, key), (NFTA_SET_ELEM_KEY_END, &last)] {
+            item.nest(kind, |data| {
+                data.put(NFTA_DATA_VALUE, &encode(fields));
+            });
+        }
+    });
+}
+
 fn write(list: &mut Message, element: &Element) {
+    if let [Field::Range(_), ..] = element.key[..] {
+        return write_ranges(list, &element.key);
+    }
     write_bytes(list, &encode(&element.key), &encode(&element.value));
     if let [Field::Prefix(net)] = element.key[..] {
         write_end(list, net);

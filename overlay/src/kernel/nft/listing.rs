@@ -18,6 +18,10 @@ const ATTRIBUTES: &[(&str, &str)] = &[
     ),
     ("chain", "table handle name hook policy use type"),
     ("hook", "number priority"),
+    ("desc", "size concat"),
+    ("concat", "field"),
+    ("field", "len"),
+    ("expr", "name attributes"),
     ("bitwise", "sreg dreg len mask xor op"),
     ("byteorder", "sreg dreg op len size"),
     ("cmp", "sreg op data"),
@@ -176,6 +180,7 @@ fn spelled(of: &str, bytes: &[u8]) -> String {
     // (nft_exthdr_tcp_set_init).
     let writes = of == "exthdr" && attributes(bytes, 0).any(|(kind, _)| name(kind) == "sreg");
     let kept = attributes(bytes, 0).filter(|(kind, _)| !(writes && name(*kind) == "flags"));
+    let kept = kept.filter(|(kind, value)| name(*kind) != "desc" || !value.is_empty());
     let attribute = |(kind, value): (u16, &[u8])| {
         let name = name(kind);
         if ATTRIBUTES.iter().any(|(nested, _)| *nested == name) {

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::sets::Table;
+use super::sets::{Set, Table};
 use super::{NAME, family, message};
 use crate::kernel::KernelError;
 use crate::kernel::codec::{Message, attribute, attributes, encode, get_text};
@@ -69,6 +69,7 @@ const SET: &[u16] = &[
     NFTA_SET_KEY_LEN,
     NFTA_SET_DATA_TYPE,
     NFTA_SET_DATA_LEN,
+    NFTA_SET_DESC,
     NFTA_SET_USERDATA,
 ];
 /// Attributes of a rule that we write.
@@ -173,7 +174,8 @@ pub(crate) fn install(table: Table, skeleton: &Skeleton, found: Option<&Ruleset>
     missing.sets.retain(|name, _| found.sets.get(name) != listed.sets.get(name));
     missing.counters.retain(|name| !found.counters.contains(name));
     let mut messages = vec![new_table(family, rules)];
-    messages.extend(clear(family, listed, found));
+    let kept = Set::ALL.iter().filter(|set| set.table() == table && !set.is_reconciled());
+    messages.extend(clear(family, listed, found, &Vec::from_iter(kept.map(|set| set.name()))));
     messages.extend(create_parts(family, &missing));
     messages.extend(rules_of(family, &missing));
     messages
@@ -219,8 +221,8 @@ fn kept(found: Option<&Attributes>, name: &str, wanted: &Attributes) -> bool {
 }
 
 /// Returns the messages that remove our rules and elements from a table, and the parts that cannot
-/// be kept.
-fn clear(family: u8, ruleset: &Ruleset, found: &Ruleset) -> Vec<Message> {
+/// be kept. The sets in `filled` keep their elements.
+fn clear(family: u8, ruleset: &Ruleset, found: &Ruleset, filled: &[&str]) -> Vec<Message> {
     let known = |name: &String, chain: &Attributes| {
         name != USER_CHAIN && (ruleset.chains.contains_key(name) || is_base(chain))
     };
@@ -245,6 +247,7 @@ fn clear(family: u8, ruleset: &Ruleset, found: &Ruleset) -> Vec<Message> {
     for (name, set) in sets.filter(|(name, _)| ruleset.sets.contains_key(*name) || former(name)) {
         // Without a list, all elements are deleted.
         let kind = match ruleset.sets.get(name) == Some(set) {
+            true if filled.contains(&name.as_str()) => continue,
             true => NFT_MSG_DELSETELEM,
             false => NFT_MSG_DELSET,
         };
@@ -272,7 +275,7 @@ pub(crate) fn remove(table: Table, skeleton: &Skeleton, found: Option<&Ruleset>)
             // sets.
             let mut bare = skeleton.listed.clone();
             bare.chains.retain(|_, chain| !is_base(chain));
-            clear(family, &bare, found)
+            clear(family, &bare, found, &[])
         }
     }
 }

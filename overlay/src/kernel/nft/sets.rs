@@ -6,7 +6,7 @@
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use ipnet::Ipv4Net;
+use ipnet::{IpNet, Ipv4Net};
 
 use crate::names::Mac;
 
@@ -74,6 +74,9 @@ pub enum Field {
     Vni(u32),
     /// IPv4 prefix. Those of one set must not overlap.
     Prefix(Ipv4Net),
+    /// The addresses of a prefix, in a key of several fields. In such a key, a protocol or port of 0 stands
+    /// for all. The keys of one set must not overlap.
+    Range(IpNet),
 }
 
 impl Field {
@@ -239,6 +242,50 @@ sets! {
     Draining4 = Host "draining4" [V4] => [];
     /// The same, IPv6.
     Draining6 = Host "draining6" [V6] => [];
+    /// Tasks with egress rules.
+    Restricted4 = Host "restricted4" [V4] => [];
+    /// The same, IPv6.
+    Restricted6 = Host "restricted6" [V6] => [];
+    /// Such a task, and ranges of addresses of nodes and of ports that it may connect to.
+    OpenNodes4 = Host "open_nodes4" [V4 V4 Protocol Port] => [];
+    /// The same, IPv6.
+    OpenNodes6 = Host "open_nodes6" [V6 V6 Protocol Port] => [];
+    /// The same for other machines.
+    OpenOutside4 = Host "open_outside4" [V4 V4 Protocol Port] => [];
+    /// The same, IPv6.
+    OpenOutside6 = Host "open_outside6" [V6 V6 Protocol Port] => [];
+    /// Such a task, and an address that it got for an allowed name.
+    Resolved4 = Host "resolved4" [V4 V4] => [];
+    /// The same, IPv6.
+    Resolved6 = Host "resolved6" [V6 V6] => [];
+    /// The same with a port.
+    ResolvedPorts4 = Host "resolved_ports4" [V4 V4 Protocol Port] => [];
+    /// The same, IPv6.
+    ResolvedPorts6 = Host "resolved_ports6" [V6 V6 Protocol Port] => [];
+    /// Members whose connections to the outside are counted.
+    CountedOut4 = Host "counted4" [V4] => [];
+    /// The same, IPv6.
+    CountedOut6 = Host "counted6" [V6] => [];
+    /// Counters of these connections.
+    PassedOut4 = Host "passed4" [V4 V4 Protocol Port] => [];
+    /// The same, IPv6.
+    PassedOut6 = Host "passed6" [V6 V6 Protocol Port] => [];
+    /// Counters of the denied ones.
+    DeniedOut4 = Host "denied4" [V4 V4 Protocol Port] => [];
+    /// The same, IPv6.
+    DeniedOut6 = Host "denied6" [V6 V6 Protocol Port] => [];
+    /// Members whose connections to other members are counted.
+    Counted4 = Bridge "counted4" [V4] => [];
+    /// The same, IPv6.
+    Counted6 = Bridge "counted6" [V6] => [];
+    /// Counters of these connections.
+    Passed4 = Bridge "passed4" [V4 V4 Protocol Port] => [];
+    /// The same, IPv6.
+    Passed6 = Bridge "passed6" [V6 V6 Protocol Port] => [];
+    /// Counters of the denied ones.
+    Denied4 = Bridge "denied4" [V4 V4 Protocol Port] => [];
+    /// The same, IPv6.
+    Denied6 = Bridge "denied6" [V6 V6 Protocol Port] => [];
     /// Ports that lead to sandboxes.
     Ports = Bridge "ports" [Name] => [];
     /// MACs a port may send from.
@@ -333,6 +380,21 @@ sets! {
     Receivers = Tunnel "receivers" [V4] => [];
 }
 
+impl Set {
+    pub(crate) const PASSED: [Set; 4] =
+        [Set::Passed4, Set::Passed6, Set::PassedOut4, Set::PassedOut6];
+    pub(crate) const DENIED: [Set; 4] =
+        [Set::Denied4, Set::Denied6, Set::DeniedOut4, Set::DeniedOut6];
+    pub(crate) const RESOLVED: [Set; 4] =
+        [Set::Resolved4, Set::Resolved6, Set::ResolvedPorts4, Set::ResolvedPorts6];
+
+    /// Returns whether the elements follow from the desired state, and not from packets.
+    pub(crate) fn is_reconciled(self) -> bool {
+        !matches!(self, Set::Probes4 | Set::Probes6)
+            && ![Self::PASSED, Self::DENIED, Self::RESOLVED].as_flattened().contains(&self)
+    }
+}
+
 impl Table {
     /// Returns family and name, as `nft` writes them.
     pub fn spelled(self) -> &'static str {
@@ -343,10 +405,9 @@ impl Table {
         }
     }
 
-    /// Returns the sets of the table, except those that the kernel fills.
+    /// Returns the sets of the table, as far as they are reconciled.
     pub fn sets(self) -> impl Iterator<Item = Set> {
-        let ours =
-            Set::ALL.iter().copied().filter(|set| !matches!(set, Set::Probes4 | Set::Probes6));
+        let ours = Set::ALL.iter().copied().filter(|set| set.is_reconciled());
         ours.filter(move |set| set.table() == self)
     }
 }
@@ -364,6 +425,7 @@ impl fmt::Display for Field {
             Field::Word(bytes) => write!(f, "{:#010x}", u32::from_be_bytes(*bytes)),
             Field::Vni(vni) => write!(f, "{vni:#08x}"),
             Field::Prefix(net) => write!(f, "{net}"),
+            Field::Range(net) => write!(f, "{net}"),
         }
     }
 }

@@ -213,6 +213,10 @@ const NETWORKS: Lines = &[
         1,
         "weft device add --network shop_default --allow @web --endpoint 10.99.0.1 phone{|; weft device rm phone}",
     ),
+    (
+        3,
+        "weft service update $wait {--accept {none|all|@web}|--egress {none|all|host,*.test:443}|--audit={true|false}} $service",
+    ),
     (1, "weft device update --gateway $node phone"),
     (
         1,
@@ -229,7 +233,7 @@ pub const EXCUSED: &[(&str, &str)] = &[
         "* ls, * inspect, * ps, * logs, * stats, * top, * events, * info, * diff, * export, * history, \
          * port, * save, * wait, completion, compose config, container attach, doctor, images, man, node links, \
          port-forward, stack config, stack services, system df, system dial-stdio, trace, ui, version, \
-         volume moves",
+         volume moves, capture, flows, policy learn, schema",
     ),
     ("it changes only files of the client", "context, login, logout"),
     ("the lab runs it at each start of a host", "daemon"),

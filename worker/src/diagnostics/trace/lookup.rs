@@ -8,7 +8,7 @@ use std::{
 };
 
 use weft_dns::{
-    codec::{ANSWER_COUNT, CLASS_IN, Rcode, flag, name, record, rtype, u16_at},
+    codec::{CLASS_IN, Rcode, flag, name, record, rtype, u16_at},
     files::upstreams_from_resolv_conf,
 };
 
@@ -85,12 +85,5 @@ fn query(server: SocketAddr, host: &str, kind: u16) -> io::Result<Vec<IpAddr>> {
     if ![Some(Rcode::NoError as u16), Some(Rcode::NxDomain as u16)].contains(&code) {
         return Err(failed("cannot resolve it"));
     }
-    let first = record::at(reply, question.len());
-    let answers = std::iter::successors(first, |last| record::at(reply, last.data.end));
-    let answers = answers.take(u16_at(reply, ANSWER_COUNT).unwrap_or(0).into());
-    let address = |data: &[u8]| {
-        let v4 = <[u8; 4]>::try_from(data).map(IpAddr::from);
-        v4.or_else(|_| <[u8; 16]>::try_from(data).map(IpAddr::from)).ok()
-    };
-    Ok(answers.filter(|it| it.rtype == kind).filter_map(|it| address(&reply[it.data])).collect())
+    Ok(record::addresses(reply))
 }

@@ -204,6 +204,7 @@ pub(super) mod tests {
             site: None,
             other_subnets: Vec::new(),
             hostname: String::new(),
+            rules: Default::default(),
         }
     }
 
@@ -248,6 +249,7 @@ pub(super) mod tests {
                         all_tasks: false,
                     })),
                     prefer_near: None,
+                    one_off: None,
                 };
                 (Key::Service(id(number)), Item::Service(Arc::new(item)))
             });
@@ -279,6 +281,7 @@ pub(super) mod tests {
             networks: [(NETWORK, names)].into(),
             ports: Vec::new(),
             prefer_near: None,
+            one_off: None,
         };
         let mut assignments = Assignments::default();
         assignments.items.insert(Key::Network(NETWORK), network("shop", false));

@@ -10,19 +10,21 @@ use std::{
 };
 
 use weft_overlay::{
-    Changes, Completeness, Dataplane, Ingress, Reconciler, ReconcilerError, Report, Scope,
-    WireguardBackend, kernel::probe::PathMtus,
+    Changes, Completeness, Dataplane, Ingress, Netns, Object, Reconciler, ReconcilerError, Report,
+    Scope, WireguardBackend, kernel::probe::PathMtus,
 };
 use weft_worker_runtime::Holders;
 
 use super::ports::{PortHolder, UnavailablePorts};
 use super::{paths::PathMonitor, reach::ReachMonitor, silent::SilenceMonitor};
 use crate::network::{
+    defaults::Defaults,
     desired::AssignmentIndex,
     edge::{Edge, SharedPort, WantedEdge},
     faults::Faults,
     firewall::Firewalls,
     reach::{Reach, Steering},
+    traffic::Traffic,
     tunnel::Process,
 };
 
@@ -84,6 +86,11 @@ pub trait HostKernel: Send + 'static {
         None
     }
 
+    /// Returns the record of connections; a kernel in memory has none.
+    fn traffic(&self) -> Option<Arc<Traffic>> {
+        None
+    }
+
     /// Waits until one of Weft's objects may have changed since the last call.
     fn changed(&mut self) -> impl Future<Output = ()> + Send;
 }
@@ -101,12 +108,18 @@ pub struct LiveKernel {
     reach: ReachMonitor,
     firewalls: Arc<Firewalls>,
     faults: Arc<Faults>,
+    traffic: Arc<Traffic>,
 }
 
 impl LiveKernel {
     /// Opens the kernel of the calling thread's network namespace. Files for encrypted links are in
     /// `run_dir`.
-    pub fn open(run_dir: &Path, holders: Holders) -> Result<Self, ReconcilerError> {
+    pub fn open(
+        state_dir: &Path,
+        run_dir: &Path,
+        defaults: &Defaults,
+        holders: Holders,
+    ) -> Result<Self, ReconcilerError> {
         let reconciler = Arc::new(Reconciler::new(run_dir)?);
         let changes = reconciler.changed();
         let process = Process::new(run_dir);
@@ -115,8 +128,18 @@ impl LiveKernel {
         let firewalls = Arc::new(Firewalls::start());
         let faults = Arc::new(Faults::open(run_dir));
         let (edge, reach) = (Edge::new(run_dir), ReachMonitor::open(run_dir));
+        let disabled_by = [(defaults.nftables, "nftables"), (defaults.flows, "flows")]
+            .into_iter()
+            .find(|(is_on, _)| !is_on);
+        let traffic = Arc::new(Traffic::open(
+            &reconciler,
+            state_dir,
+            run_dir,
+            disabled_by.map(|(_, key)| key),
+        )?);
         Ok(Self {
             edge,
+            traffic,
             faults,
             reconciler,
             changes,
@@ -163,6 +186,12 @@ impl HostKernel for LiveKernel {
         if needed && let Err(error) = self.process.ensure().await {
             tracing::error!(%error, source = ?std::error::Error::source(&error), "failed to run the userspace WireGuard process");
         }
+        // Without assignments, the rules of the running tasks are unknown.
+        let knows_rules = desired.underlay.is_some() || completeness == Completeness::Complete;
+        let is_full = matches!(scope, Scope::Full);
+        if knows_rules {
+            self.traffic.prepare(&desired);
+        }
         let looking = self.reconciler.reconcile(Arc::clone(&desired), completeness, scope);
         tokio::pin!(looking);
         let report = tokio::select! {
@@ -173,6 +202,14 @@ impl HostKernel for LiveKernel {
             }
         };
         let report = report.map_err(Gone)?;
+        if knows_rules && desired.host.nftables {
+            self.traffic.settle(
+                is_full
+                    || report.executed.iter().any(|op| {
+                        op.netns == Netns::Host && matches!(op.object, Object::Table(..))
+                    }),
+            );
+        }
         self.firewalls.follow(&desired, completeness).await;
         self.paths.follow(&desired, report.underlay_mtu);
         self.silent.nodes.follow(&desired);
@@ -212,6 +249,10 @@ impl HostKernel for LiveKernel {
 
     fn faults(&self) -> Option<Arc<Faults>> {
         Some(Arc::clone(&self.faults))
+    }
+
+    fn traffic(&self) -> Option<Arc<Traffic>> {
+        Some(Arc::clone(&self.traffic))
     }
 
     async fn changed(&mut self) {

@@ -84,6 +84,7 @@ impl<K: HostKernel> Loop<K> {
                 };
                 indexed.use_default_address(defaults.ip, &mut desired.ingress);
                 desired.preload_vips = defaults.preload_vips;
+                desired.counted.retain(|_| defaults.flows);
             }
             if seen.source != Source::None {
                 self.reserve_ports(&mut desired, &scope).await;
@@ -92,6 +93,9 @@ impl<K: HostKernel> Loop<K> {
             // A new sandbox has its faults before it has links.
             if let Some(faults) = self.kernel.faults() {
                 faults.follow(&seen.assignments, &indexed, &desired).await;
+            }
+            if let Some(traffic) = self.kernel.traffic() {
+                traffic.follow(&seen.assignments);
             }
             let unchanged = settled.take().filter(|settled| settled.desired == desired);
             let known =

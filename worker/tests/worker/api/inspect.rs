@@ -75,6 +75,7 @@ fn endpoint(network: NetworkId, addresses: &[&str], mac: u8, name: &str) -> Item
         other_subnets: Vec::new(),
         hostname: String::new(),
         ports: vec![],
+        rules: Default::default(),
     })
 }
 
@@ -93,6 +94,7 @@ fn assignments(config: &mut ContainerConfig) -> Assignments {
         networks: BTreeMap::from([(OUTER, names)]),
         ports: Vec::new(),
         prefer_near: None,
+        one_off: None,
     };
     let items = [
         (Key::Network(OUTER), network("front", &both, false)),

@@ -58,6 +58,7 @@ impl TestNode {
             links: None,
             firewalls: None,
             faults: None,
+            traffic: None,
         };
         let socket = lab.dir.path().join("api.sock");
         let incoming = unix_incoming(bind_unix(&socket).expect("socket"));

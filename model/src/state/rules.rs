@@ -1,0 +1,72 @@
+//! The rules that apply to each task.
+
+use std::sync::Arc;
+
+use super::State;
+use crate::{
+    id::ServiceId,
+    object::Task,
+    rejected::Rejected,
+    spec::{
+        Driver, Invalid, ServiceSpec,
+        rules::{NetworkRules, Rule, RulePeer, RulePorts},
+    },
+};
+
+impl State {
+    /// Returns the rules that are enforced for a task.
+    pub(crate) fn rules_of(&self, task: &Task) -> Option<Arc<NetworkRules>> {
+        let Some(service) = self.service(task.service) else { return task.last_rules.clone() };
+        let spec = Some(&service.spec).filter(|it| it.rules.is_enforced())?;
+        // The program that an update has yet to replace may need what the new one does not.
+        let earlier = service.previous.as_ref().filter(|it| {
+            task.spec_version != service.spec_version
+                && it.rules != spec.rules
+                && !it.makes_same_tasks(spec)
+        });
+        let mut rules =
+            earlier.map_or_else(|| spec.rules.clone(), |it| it.rules.union(&spec.rules));
+        if let Some(accept) = &mut rules.accept {
+            accept.extend(self.device_rules(&spec.name));
+        }
+        rules.is_enforced().then(|| Arc::new(rules))
+    }
+
+    /// Returns the permissions of devices for a service, as rules of that service.
+    pub fn device_rules(&self, service: &str) -> Vec<Rule> {
+        let mut rules = Vec::new();
+        for external in self.externals() {
+            let allowed = external.wanted_device().into_iter().flat_map(|it| &it.allow);
+            for (_, ports) in allowed.filter(|(name, _)| name.eq_ignore_ascii_case(service)) {
+                let each =
+                    ports.iter().map(|&(protocol, port)| RulePorts::Range(protocol, port, port));
+                let rule = |ports| Rule {
+                    peer: RulePeer::Name(external.name.to_ascii_lowercase()),
+                    ports,
+                };
+                rules.extend(each.chain(ports.is_empty().then_some(RulePorts::All)).map(rule));
+            }
+        }
+        rules
+    }
+
+    /// Copies the rules of a service that is about to be removed to its tasks.
+    pub(super) fn keep_rules(&mut self, service: ServiceId) {
+        let kept = self.tasks_of(service).filter_map(|it| {
+            Some(Task { last_rules: Some(self.rules_of(it)?), ..Task::clone(it) })
+        });
+        for task in Vec::from_iter(kept) {
+            self.tasks.insert_mut(task.id, Arc::new(task));
+        }
+    }
+
+    pub(super) fn check_rules(&self, spec: &ServiceSpec) -> Result<(), Rejected> {
+        let mut networks = spec.networks.iter().filter_map(|it| self.network(it.network));
+        let unfiltered = networks.find(|it| it.spec.driver != Driver::Overlay);
+        let Some((field, network)) = spec.rules.field().zip(unfiltered) else { return Ok(()) };
+        let reason = format!("network {} cannot be filtered", network.spec.name);
+        Err(Invalid::new(field, "", reason)
+            .hint("a service with rules may only be on overlay networks")
+            .into())
+    }
+}

@@ -1,0 +1,204 @@
+//! Flows in words, and the rules that allow them.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
+
+use weft_model::spec::rules::{NetworkRules, RULES_MAX, Rule, is_guarded};
+use weft_proto::v1::{self, Flow, FlowKind, FlowVerdict};
+
+/// Returns the key that a service has in the file of `stack`.
+pub fn key<'a>(stack: &str, name: &'a str, its_stack: &str) -> Option<&'a str> {
+    name.strip_prefix(its_stack)
+        .filter(|_| !stack.is_empty() && its_stack.eq_ignore_ascii_case(stack))?
+        .strip_prefix('_')
+}
+
+pub fn port(flow: &Flow) -> String {
+    if flow.kind() == FlowKind::Lookup {
+        "dns".to_owned()
+    } else {
+        format!("{}/{}", flow.port, flow.protocol)
+    }
+}
+
+pub fn verdict(flow: &Flow) -> &'static str {
+    match flow.verdict() {
+        FlowVerdict::Unspecified | FlowVerdict::Open => "open",
+        FlowVerdict::Allowed => "allowed",
+        FlowVerdict::WouldDeny => "would deny",
+        FlowVerdict::Denied => "denied",
+    }
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Lists {
+    pub accept: BTreeSet<String>,
+    pub egress: BTreeSet<String>,
+    /// False for a service whose rules are enforced already.
+    pub audit: bool,
+}
+
+#[derive(Debug, Default)]
+pub struct Learned {
+    /// By the keys of the stack file.
+    pub services: BTreeMap<String, Lists>,
+    pub blind_spots: BTreeSet<String>,
+}
+
+/// Returns the rules for the flows that have passed. `services` are those of `stack`.
+pub fn learn(
+    stack: &str,
+    services: &[v1::Service],
+    networks: &[v1::Network],
+    flows: &[Flow],
+) -> Learned {
+    let mut learned = Learned::default();
+    for service in services {
+        learned.add_service(stack, service, networks, flows);
+    }
+    for flow in flows.iter().filter(|it| it.verdict() != FlowVerdict::Denied) {
+        learned.add_flow(stack, flow);
+    }
+    for (key, _) in
+        learned.services.iter().filter(|(_, it)| it.egress.len().max(it.accept.len()) > RULES_MAX)
+    {
+        learned.blind_spots.insert(format!(
+            "{key} has more than {RULES_MAX} rules; combine them, or remove its list"
+        ));
+    }
+    learned
+}
+
+impl Learned {
+    fn add_service(
+        &mut self,
+        stack: &str,
+        service: &v1::Service,
+        networks: &[v1::Network],
+        flows: &[Flow],
+    ) -> Option<()> {
+        let spec = service.spec.as_ref()?;
+        let container = spec
+            .container
+            .as_ref()
+            .filter(|it| it.one_off.is_empty() && it.network_of.is_empty())?;
+        let key = key(stack, &spec.name, stack)?;
+        for usage in &spec.networks {
+            let network = networks.iter().find(|it| it.id == usage.network && it.vni != 0);
+            let Some(network) = network.and_then(|it| it.spec.as_ref()) else {
+                self.blind_spots.insert(format!(
+                    "{key} gets no rules, because it is not only on overlay networks"
+                ));
+                return None;
+            };
+            if weft_model::stack::name(&network.labels) != Some(stack) {
+                self.blind_spots.insert(format!(
+                    "the other members of network {} stay reachable until they have accept rules",
+                    network.name
+                ));
+            }
+        }
+        if service.running_tasks == 0
+            && service.completed_tasks == 0
+            && flows.iter().all(|it| it.source != spec.name)
+        {
+            self.blind_spots
+                .insert(format!("{key} has not run, so nothing is known of its connections"));
+        }
+        let servers = container
+            .dns
+            .iter()
+            .filter_map(|it| Some(NetworkRules::for_dns_server(it.parse().ok()?).to_string()));
+        let audit = spec.rules.as_ref().is_none_or(|it| it.audit);
+        self.services
+            .insert(key.to_owned(), Lists { egress: servers.collect(), audit, ..Lists::default() });
+        Some(())
+    }
+
+    fn add_flow(&mut self, stack: &str, flow: &Flow) {
+        let (to, port, source) =
+            (&flow.destination, port(flow), key(stack, &flow.source, &flow.source_stack));
+        if flow.kind() == FlowKind::Member {
+            let client = match source {
+                // The stack has dropped that service.
+                Some(key) if !self.services.contains_key(key) => return,
+                Some(key) => key.to_owned(),
+                None => format!("/{}", flow.source),
+            };
+            if let Some(lists) =
+                key(stack, to, &flow.destination_stack).and_then(|it| self.services.get_mut(it))
+            {
+                lists.accept.insert(format!("{client}:{}", port.trim_end_matches("/tcp")));
+            } else if *to == flow.address {
+                self.blind_spots.insert(format!("{client} sends to {to}, which is no member's address; a service with accept rules does not get that"));
+            }
+            return;
+        }
+        let Some((key, lists)) = source.and_then(|key| Some((key, self.services.get_mut(key)?)))
+        else {
+            return;
+        };
+        let is_named = *to != flow.address && (flow.kind() != FlowKind::Node || to != "host");
+        // A task chooses its queries, and must not get a wider rule by one.
+        if is_named
+            && (to.ends_with(".arpa")
+                || to.contains('*')
+                || !Rule::egress(to).is_ok_and(|it| it.has_name(to)))
+        {
+            self.blind_spots.insert(format!(
+                "{key} has made reverse lookups or resolved unusual names, which get no rule"
+            ));
+            return;
+        }
+        let peer = match flow.address.parse::<IpAddr>() {
+            _ if flow.kind() == FlowKind::Node => "host",
+            Ok(address) if is_guarded(address) => &flow.address,
+            _ => to,
+        };
+        lists.egress.extend(Rule::egress(&format!("[{peer}]:{port}")).map(|it| it.to_string()));
+        lists.egress.extend((is_named && peer != to).then(|| format!("{to}:dns")));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn learning_widens_nothing() {
+        let flow = |kind: FlowKind, to: &str, address: &str| Flow {
+            source: "shop_web".into(),
+            source_stack: "shop".into(),
+            destination: to.into(),
+            kind: kind.into(),
+            protocol: "tcp".into(),
+            port: 443,
+            address: address.into(),
+            ..Flow::default()
+        };
+        let flows = [
+            flow(FlowKind::Outside, "*.example", "192.0.2.1"),
+            flow(FlowKind::Outside, "0.0.0.0/0", "192.0.2.1"),
+            flow(FlowKind::Outside, "host", "192.0.2.1"),
+            Flow {
+                verdict: FlowVerdict::Denied.into(),
+                ..flow(FlowKind::Outside, "bad.example", "192.0.2.1")
+            },
+            flow(FlowKind::Outside, "fd00::1", "fd00::1"),
+            Flow { port: 80, ..flow(FlowKind::Node, "own.example", "192.0.2.2") },
+        ];
+        let spec = v1::ServiceSpec {
+            name: "shop_web".into(),
+            container: Some(Default::default()),
+            ..Default::default()
+        };
+        let learned =
+            learn("shop", &[v1::Service { spec: Some(spec), ..Default::default() }], &[], &flows);
+        assert_eq!(
+            Vec::from_iter(&learned.services["web"].egress),
+            ["[fd00::1]:443", "host:80", "own.example:dns"]
+        );
+    }
+}
