@@ -1,8 +1,11 @@
 """The client: generated stubs on a channel that repeats calls and raises exceptions by reason."""
 
+import re
 import subprocess
 import threading
+import time
 import uuid
+import warnings
 from collections.abc import Generator, Iterator, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import replace
@@ -11,7 +14,7 @@ from typing import cast, final
 
 import grpc
 
-from . import errors, faults, watch
+from . import errors, faults, forward, watch
 from .calls import Calls
 from .channels import Channels
 from .endpoint import Endpoint, File, find
@@ -23,20 +26,26 @@ from .v1 import (
     device_pb2_grpc,
     fault_pb2,
     fault_pb2_grpc,
+    flow_pb2,
+    flow_pb2_grpc,
     image_pb2_grpc,
     plugin_pb2_grpc,
     policy_pb2_grpc,
+    port_forward_pb2_grpc,
     route_pb2_grpc,
     secret_pb2_grpc,
     service_image_pb2_grpc,
     stack_pb2_grpc,
     trace_pb2_grpc,
+    types_pb2,
     volume_backup_pb2_grpc,
     volume_move_pb2_grpc,
 )
 
 #: Bytes of input in one message.
 CHUNK = 64 << 10
+#: Seconds between two looks at a port or a log.
+POLL = 0.2
 
 
 def connect(
@@ -155,6 +164,51 @@ class Client:
         stderr = b"".join(answer.stderr for answer in answers).decode(errors="replace")
         done = subprocess.CompletedProcess(args, answers[-1].exit_code, stdout, stderr)
         return errors.checked(done) if check else done
+
+    def flows(self, stack: str = "", *, denied: bool = False) -> list[flow_pb2.Flow]:
+        """Returns the flows of a stack or service, like `weft flows`. It warns if they are incomplete."""
+        request = flow_pb2.ListFlowsRequest(stack=stack, denied=denied)
+        answer = flow_pb2_grpc.FlowServiceStub(self.channel).List(request)
+        for notice in answer.notices:
+            warnings.warn(notice, stacklevel=2)
+        return list(answer.flows)
+
+    def forward(self, target: str, port: int) -> AbstractContextManager[tuple[str, int]]:
+        """Returns an address of this machine that leads to a TCP port of a service or task, inside a `with` block."""
+        return forward.listening(lambda: self._locate(target), port)
+
+    def logs(self, target: str, *, tail: int | None = None, timeout: float | None = None) -> str:
+        """Returns the output of a service or task."""
+        answers = self.services.Logs(api_pb2.ServiceLogsRequest(target=target, tail=tail), timeout=timeout)
+        return b"".join(answer.record.data for answer in answers).decode(errors="replace")
+
+    def wait_for_port(self, target: str, port: int, *, timeout: float = 60) -> None:
+        """Waits until a service or task accepts TCP connections, or raises `DeadlineExceeded`."""
+        deadline = time.monotonic() + timeout
+        while True:
+            try:
+                return forward.probe(lambda: self._locate(target), port, timeout)
+            except (errors.FailedPrecondition, errors.Unavailable) as error:
+                if time.monotonic() > deadline:
+                    raise errors.DeadlineExceeded(f"after {timeout} s: {error}") from None
+            time.sleep(POLL)
+
+    def wait_for_log(self, target: str, pattern: str, *, timeout: float = 60) -> re.Match[str]:
+        """Waits until the output of a service or task matches a regular expression, or raises `DeadlineExceeded`."""
+        deadline = time.monotonic() + timeout
+        while not (found := re.search(pattern, text := self.logs(target, timeout=timeout), re.MULTILINE)):
+            if time.monotonic() > deadline:
+                raise errors.DeadlineExceeded(f"{target} has not printed {pattern!r}; its log ends:\n{text[-1000:]}")
+            time.sleep(POLL)
+        return found
+
+    def _locate(self, target: str) -> tuple[port_forward_pb2_grpc.PortForwardServiceStub, str]:
+        service = target.partition(".")[0]
+        tasks = self.tasks.List(api_pb2.ListTasksRequest(service=service)).tasks
+        for task in sorted(tasks, key=lambda it: (it.desired_state != types_pb2.DESIRED_STATE_RUNNING, it.slot)):
+            if task.status.state == types_pb2.TASK_STATE_RUNNING and target in (service, task.name):
+                return port_forward_pb2_grpc.PortForwardServiceStub(self.on_node(task.node_id).channel), task.id
+        raise errors.FailedPrecondition(f"{target} has no running task")
 
     def fault(
         self,

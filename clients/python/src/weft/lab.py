@@ -8,11 +8,14 @@ import subprocess
 import sys
 import tempfile
 import uuid
+from collections.abc import Iterator
+from pathlib import Path
 from typing import Any, final
 
 from .client import Client, connect
 from .endpoint import File
-from .errors import DeadlineExceeded, LabError, checked
+from .errors import CallError, DeadlineExceeded, LabError, checked
+from .v1.api_pb2 import ListServicesRequest
 
 READY = "weft.Lab is ready"
 #: Runs as the command of `weft lab run`. Its input ends with this process, even a killed one, and the lab with it.
@@ -100,6 +103,22 @@ class Lab:
         except subprocess.TimeoutExpired:
             raise DeadlineExceeded(f"{node}: {shlex.join(args)} has not ended within {timeout} s") from None
         return checked(done) if check else done
+
+    def logs(self, tail: int = 50) -> Iterator[tuple[str, str]]:
+        """Yields a title and the last lines for each daemon and service."""
+        for node in self.nodes():
+            lines = Path(node["Log"]).read_text(errors="replace").splitlines()
+            yield f"daemon {node['Name']}", "\n".join(lines[-tail:])
+        try:
+            services = self.client.services.List(ListServicesRequest(), timeout=5).services
+        except CallError as error:
+            yield "services", str(error)
+            return
+        for name in sorted(service.spec.name for service in services):
+            try:
+                yield f"service {name}", self.client.logs(name, tail=tail, timeout=5)
+            except CallError as error:
+                yield f"service {name}", str(error)
 
     def cut(self, *names: str) -> None:
         """Disconnects sites or nodes."""

@@ -1,14 +1,27 @@
 """The fixture `weft_lab`. pytest loads this module when the package is installed."""
 
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
+from contextlib import suppress
+from typing import Any
 
 import pytest
 
+from .errors import LabError
 from .lab import Lab
 
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "weft_lab(file): the lab file of the fixture weft_lab, relative to the test")
+
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
+    """Adds the logs of the labs among a failed test's fixtures to its report."""
+    report = (yield).get_result()
+    if report.failed and report.when != "teardown":
+        for lab in {it for it in getattr(item, "funcargs", {}).values() if isinstance(it, Lab)}:
+            with suppress(LabError, OSError):
+                report.sections.extend((f"Captured log of {title}", text) for title, text in lab.logs())
 
 
 @pytest.fixture
