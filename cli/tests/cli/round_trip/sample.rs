@@ -375,9 +375,9 @@ pub fn services() -> [v1::ServiceSpec; 2] {
         }],
         prefer_near: "node.labels.zone".into(),
         max_error_ratio: Some(0.25),
-        rules: Some(NetworkRules {
-            accept: Some(RuleList { rules: vec!["other:80".into()] }),
-            egress: Some(RuleList { rules: vec!["0.0.0.0/0".into(), "::/0".into()] }),
+        rules: Some(v1::NetworkRules {
+            accept: Some(v1::RuleList { rules: vec!["other:80".into()] }),
+            egress: Some(v1::RuleList { rules: vec!["0.0.0.0/0".into(), "::/0".into()] }),
             audit: true,
         }),
         restart: Some(v1::RestartPolicy {

@@ -181,6 +181,8 @@ fn spelled(of: &str, bytes: &[u8]) -> String {
     let writes = of == "exthdr" && attributes(bytes, 0).any(|(kind, _)| name(kind) == "sreg");
     let kept = attributes(bytes, 0).filter(|(kind, _)| !(writes && name(*kind) == "flags"));
     let kept = kept.filter(|(kind, value)| name(*kind) != "desc" || !value.is_empty());
+    // A set without timeouts refuses even the 0 that the kernel lists (nft_dynset_init).
+    let kept = kept.filter(|(kind, value)| name(*kind) != "timeout" || **value != [0; 8]);
     let attribute = |(kind, value): (u16, &[u8])| {
         let name = name(kind);
         if ATTRIBUTES.iter().any(|(nested, _)| *nested == name) {

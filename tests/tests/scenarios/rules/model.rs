@@ -72,6 +72,7 @@ fn verdicts_equal_those_of_the_model() {
     let (lab, _servers) = cluster("rules-model");
     let seed = setting("WEFT_SEED").unwrap_or_else(|| if soak() { rand::random() } else { 1 });
     let (mut random, file) = (StdRng::seed_from_u64(seed), lab.dir().join("stack.json"));
+    let nodes = Vec::from_iter(lab.hosts().map(|it| it.ip().to_string()));
     for round in 0..if soak() { 40 } else { 6 } {
         // Another firewall makes bridged frames pass the host's chains.
         if round == 3 {
@@ -124,7 +125,7 @@ fn verdicts_equal_those_of_the_model() {
                 let to = Destination {
                     address,
                     name: name.as_deref(),
-                    is_node: lab.hosts().any(|it| it.ip() == text),
+                    is_node: nodes.iter().any(|it| it == text),
                 };
                 let allows = |port| {
                     lists[from][1].as_ref().is_none_or(|it| {
