@@ -99,7 +99,9 @@ impl User {
     /// Runs pytest without the machine's network, and checks that its labs are gone.
     #[track_caller]
     fn pytest(&self, script: &str) {
-        let said = self.run(&["unshare", "--net", "sh", "-ec", script]).ok();
+        let said = self
+            .run(&["unshare", "--net", "sh", "-ec", &format!("ip link set lo up; {script}")])
+            .ok();
         assert!(said.contains(" passed") && !said.contains("skipped"), "{said}");
         assert_eq!(self.sh("weft lab ls -q"), "");
     }

@@ -86,11 +86,11 @@ fn all_connections_are_counted_across_a_crash_and_an_update() {
     }
     web.tcp("pay.alias.example", 80).expect("it is open");
     web.tcp("10.99.0.1", 9).expect_err("it is closed");
-    inside(pid, || resolve("unused.example", false));
+    inside(pid, || resolve("198-18-0-9.example", false));
     weft(&lab, "service update --force db").ok();
     lab.host(2).restart();
     let expected = "web>db:9/tcp=20000,open web>db:80/udp=1,open web>host:9/tcp=1,open web>10.99.0.254:80/udp=2,open \
-                    web>pay.alias.example:80/tcp=1,open web>unused.example:dns=1,open";
+                    web>pay.alias.example:80/tcp=1,open web>198-18-0-9.example:dns=1,open";
     eventually("all are counted", TIMEOUT, || {
         Some(flows(&lab, "")).filter(|it| *it != expected.replace(' ', "\n")).map_or(Ok(()), Err)
     });

@@ -14,7 +14,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use weft_model::{Assignments, assignments::Key};
+use weft_model::{Assignments, assignments::Item};
 use weft_overlay::{
     Dataplane, Reconciler, ReconcilerError,
     kernel::{KernelError, traffic::TrafficSets},
@@ -83,11 +83,18 @@ impl Traffic {
             if Arc::ptr_eq(&counting.assignments, next) {
                 return;
             }
-            let is_gone =
-                |key: &Key| matches!(key, Key::Endpoint(_)) && next.items.get(key).is_none();
-            // Its address may get another owner.
-            if counting.assignments.items.others().keys().any(is_gone) {
+            let gone =
+                counting.assignments.items.others().iter().flat_map(|(key, item)| match item {
+                    Item::Endpoint(it) if next.items.get(key).is_none() => &it.addresses[..],
+                    _ => &[],
+                });
+            let gone = BTreeSet::from_iter(gone.copied());
+            // After this, and after a crash, nothing tells whose these addresses were.
+            if !gone.is_empty() {
                 self.read_or_log(&mut counting);
+                if counting.record.counts_any(&gone) {
+                    counting.record.save();
+                }
             }
             counting.assignments = Arc::clone(next);
             counting.record.belongs_to(next, SystemTime::now());

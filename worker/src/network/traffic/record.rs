@@ -2,7 +2,7 @@
 //! include, so that after a crash no connection is counted twice.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs,
     net::IpAddr,
     path::{Path, PathBuf},
@@ -190,6 +190,13 @@ impl Record {
             self.stored.rows.remove(&flow);
         }
         self.stored.overflow = Some(self.now);
+    }
+
+    pub(super) fn counts_any(&self, addresses: &BTreeSet<IpAddr>) -> bool {
+        self.stored
+            .counters
+            .keys()
+            .any(|it| addresses.contains(&it.connection.0) || addresses.contains(&it.connection.1))
     }
 
     pub(super) fn save(&mut self) {
