@@ -89,7 +89,7 @@ deb: setup-deb ## Build the Debian package, target/debian/weft_*.deb (DEBIAN=11:
 	$(CARGO) rustc --release -p weft --bin weft -- $$options
 	@deploy/deb.sh target/release/weft $(if $(DEBIAN),--variant debian-$(DEBIAN))
 
-dist: setup-deb ## Build static programs, packages and checksums in target/dist (ARCH=x86_64 or aarch64 for one)
+dist: setup-deb ## Build static programs, packages and checksums in target/dist (ARCH=x86_64, aarch64 or macos for one)
 	@deploy/dist.sh $(ARCH)
 
 install: ## Install the release binary, the systemd unit, manual pages and completions

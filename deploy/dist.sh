@@ -1,7 +1,7 @@
 #!/bin/bash
-# Writes static programs, their Debian packages, NOTICES and SHA256SUMS to target/dist.
+# Writes static programs, their Debian packages, the clients for macOS, NOTICES and SHA256SUMS to target/dist.
 #
-#   dist.sh [x86_64|aarch64]...    by default both, or on arm64 only that one
+#   dist.sh [x86_64|aarch64|macos]...    by default all, but on arm64 not x86_64
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -9,12 +9,13 @@ fail() { printf 'error: %s\nhint: %s\n' "$1" "$2" >&2; exit 1; }
 
 own=$(uname -m) built=${CARGO_TARGET_DIR:-target} dist=target/dist
 declare -A debian=([x86_64]=amd64 [aarch64]=arm64) wanted=()
-[ $# -gt 0 ] || set -- "$own" aarch64
+[ $# -gt 0 ] || { set -- "$own" aarch64; wanted[macos]=optional; }
 for name; do
   case ${name,,} in
     x86_64 | x86-64 | amd64) wanted[x86_64]=1 ;;
     aarch64 | arm64) wanted[aarch64]=1 ;;
-    *) fail "unknown architecture $name" "x86_64 or aarch64" ;;
+    macos) wanted[macos]=1 ;;
+    *) fail "unknown architecture $name" "x86_64, aarch64 or macos" ;;
   esac
 done
 [ "$own" = x86_64 ] || [ -z "${wanted[x86_64]:-}" ] || fail "cannot build for x86_64 on $own" "build on x86-64"
@@ -57,6 +58,15 @@ for machine in x86_64 aarch64; do
     fail "$program is not static" "readelf --dynamic shows the library that a crate has asked for"
   install -m 0755 "$program" "$dist/weft-$machine"
   deploy/deb.sh "$program" --variant static --target "$target" --output "$dist/weft-${debian[$machine]}.deb" >/dev/null
+  (cd $dist && sha256sum weft-* >SHA256SUMS)
+done
+for machine in ${wanted[macos]:+aarch64 x86_64}; do
+  if ! program=$(deploy/macos.sh "$machine"); then
+    [ "${wanted[macos]}" = optional ] || exit 1
+    echo "warning: $dist has no client for macOS on $machine" >&2
+    continue
+  fi
+  install -m 0755 "$program" "$dist/weft-macos-${machine/aarch64/arm64}"
   (cd $dist && sha256sum weft-* >SHA256SUMS)
 done
 ls -d $dist/*

@@ -42,7 +42,7 @@ if [ "$what" != deb ] && [ -e /bin/busybox ] && ldd /bin/busybox >/dev/null 2>&1
 # Rust needs the C library's development files for linking.
 [ -e /usr/include/stdio.h ] || missing+=(libc6-dev)
 [ "$what" != cross ] || [ -e /usr/aarch64-linux-gnu/include/stdio.h ] || missing+=(libc6-dev-arm64-cross)
-[ "$what" = deb ] || python3 -c 'import venv, ensurepip' 2>/dev/null || missing+=(python3-venv)
+python3 -c 'import venv, ensurepip' 2>/dev/null || missing+=(python3-venv)
 [ "$what" != lab ] || /usr/bin/python3 -c 'from docker import from_env' 2>/dev/null || missing+=(python3-docker)
 [ "$what" != lab ] || /usr/bin/python3 -c 'import dbus, gi, nftables' 2>/dev/null ||
   missing+=(python3-dbus python3-gi python3-nftables)

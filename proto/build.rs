@@ -28,11 +28,12 @@ const FILES: &[&str] = &[
     "weft/v1/binding.proto",
     "weft/v1/volume_move.proto",
     "weft/v1/plugin.proto",
+    "weft/v1/team.proto",
     "weft/v1/flow.proto",
 ];
 
 /// Messages with a secret, a token, a key or a password, whose `Debug` output must not reach a log.
-const PRIVATE: &str = "AdoptAddressRequest BackupResponse GreetRequest InitResponse \
+const PRIVATE: &str = "AddAlertRequest AddUserResponse UserLoginRequest AdoptAddressRequest BackupResponse GreetRequest InitResponse \
     IssueCertificateRequest JoinRequest JoinTokenInfo JoinTokenRequest JoinTokenResponse \
     RegistryCredentials \
     RegistryLoginResponse RestoreRequest RotateRootRequest SecretSpec UnlockKeyResponse \

@@ -11,7 +11,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: rustup default 1.95.0 && rustup component add clippy rustfmt
-      - run: .ci/as-root make dist
+      - run: .ci/as-root make dist ARCH='x86_64 aarch64 macos'
       - uses: actions/upload-artifact@v4
         with:
           name: dist

@@ -28,7 +28,7 @@ const NAMED: [(&str, &str); 3] = [
     ("Short for 'weft image COMMAND'", "history load pull push rmi save tag"),
     (
         "Other commands",
-        "attach capture completion detach flows import logout man p2p port-forward schema version",
+        "alert attach audit capture completion detach flows import logout man p2p port-forward schema user version",
     ),
 ];
 

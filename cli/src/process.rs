@@ -10,6 +10,7 @@ use tokio::runtime::{Builder, Runtime};
 use weft_client::{Client, Connection, Error};
 use weft_image::auth::ConfigFile;
 
+use crate::args::target;
 use crate::{
     args::{
         Cli, Command, FormatArgs,
@@ -69,10 +70,17 @@ pub fn run(argv: &[OsString], daemon: DaemonFlags) -> Result<Option<HostCommand>
         }
         command => {
             let mut connection = cli.connection.into();
-            contexts::apply(cli.context, &mut connection)?;
+            let (key, has_host) =
+                (std::env::var("WEFT_KEY").ok().filter(|it| !it.is_empty()), cli.context.is_some());
+            let is_remote = contexts::apply(cli.context, &mut connection)?;
+            let way = match key {
+                Some(key) => Way::Key(key, has_host),
+                None if is_remote && target::is_of_cluster(&command, argv) => Way::AnyManager,
+                None => Way::Host,
+            };
             let typed = parse::typed(argv);
             return with_streams(IfClosed::of(&command), async |context| {
-                execute(command, connection, typed, context).await
+                execute(command, connection, way, typed, context).await
             });
         }
     }
@@ -82,7 +90,8 @@ pub fn run(argv: &[OsString], daemon: DaemonFlags) -> Result<Option<HostCommand>
 /// Runs a command, and connects to the daemon if the command needs it.
 async fn execute(
     command: Command,
-    connection: Connection,
+    mut connection: Connection,
+    way: Way,
     typed: Option<String>,
     context: &mut Context<'_>,
 ) -> Result<Option<HostCommand>> {
@@ -105,7 +114,7 @@ async fn execute(
         Command::Import(ImportCommand::Swarm(args)) if args.only_prints() => {
             commands::import::print(&args, context).await?;
         }
-        command => match (command, Client::connect(&connection).await) {
+        command => match (command, way.connect(&mut connection).await?) {
             (command, Ok(client)) => {
                 commands::run(&client.with_typed(typed), command, context).await?
             }
@@ -173,4 +182,26 @@ pub fn finish(result: Result) -> ExitCode {
 pub fn print_schema(title: &str, shape: &weft_compose::Shape) -> Result {
     let text = weft_compose::json_schema(title, shape) + "\n";
     Ok(std::io::Write::write_all(&mut std::io::stdout(), text.as_bytes())?)
+}
+
+/// How a command finds its daemon.
+enum Way {
+    Host,
+    AnyManager,
+    /// With whether a host or context was chosen too.
+    Key(String, bool),
+}
+
+impl Way {
+    async fn connect(
+        self,
+        connection: &mut Connection,
+    ) -> Result<std::result::Result<Client, Error>> {
+        match self {
+            Self::AnyManager => return Ok(contexts::managers::connect(connection).await),
+            Self::Key(key, has_host) => contexts::with_key(connection, &key, has_host).await?,
+            Self::Host => {}
+        }
+        Ok(Client::connect(connection).await)
+    }
 }

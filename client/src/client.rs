@@ -12,9 +12,10 @@ use tonic::{
 use weft_proto::{
     convert::status::{is_no_quorum, is_outcome_unknown, place_of, relayed},
     v1::{
-        agent_service_client::AgentServiceClient,
+        agent_service_client::AgentServiceClient, alert_service_client::AlertServiceClient,
         attachment_service_client::AttachmentServiceClient,
-        binding_service_client::BindingServiceClient, cluster_service_client::ClusterServiceClient,
+        audit_service_client::AuditServiceClient, binding_service_client::BindingServiceClient,
+        cluster_service_client::ClusterServiceClient,
         container_layer_service_client::ContainerLayerServiceClient,
         container_service_client::ContainerServiceClient,
         device_service_client::DeviceServiceClient, event_service_client::EventServiceClient,
@@ -31,7 +32,7 @@ use weft_proto::{
         service_service_client::ServiceServiceClient, stack_service_client::StackServiceClient,
         task_container_service_client::TaskContainerServiceClient,
         task_service_client::TaskServiceClient, trace_service_client::TraceServiceClient,
-        traffic_service_client::TrafficServiceClient,
+        traffic_service_client::TrafficServiceClient, user_service_client::UserServiceClient,
         volume_backup_service_client::VolumeBackupServiceClient,
         volume_move_service_client::VolumeMoveServiceClient,
         volume_service_client::VolumeServiceClient, watch_service_client::WatchServiceClient,
@@ -167,6 +168,9 @@ stubs! {
     /// Processes, resources and files of the containers of the connected node.
     runtime -> RuntimeServiceClient;
     traces -> TraceServiceClient;
+    audit -> AuditServiceClient;
+    alerts -> AlertServiceClient;
+    users -> UserServiceClient;
     traffic -> TrafficServiceClient;
     flows -> FlowServiceClient;
     port_forward -> PortForwardServiceClient;
@@ -190,12 +194,17 @@ stubs! {
 impl Client {
     /// Connects to the daemon once, to distinguish an unreachable daemon from a failed call.
     pub async fn connect(connection: &Connection) -> Result<Self, Error> {
+        Self::connect_among(connection, false).await
+    }
+
+    /// Like [`Self::connect`]. It gives up sooner on a host that `has_others` to take its place.
+    pub async fn connect_among(connection: &Connection, has_others: bool) -> Result<Self, Error> {
         let uri = connection.host.clone();
         let node = connection.node.as_deref().map(AsciiMetadataValue::try_from).transpose();
         let node = TargetNode(node.map_err(|error| Error::usage("--node", error))?);
         let channel = match uri.split_once("://") {
             Some(("unix", path)) => unix(&uri, path).await?,
-            Some(("ssh", address)) => ssh::connect(&uri, address).await?,
+            Some(("ssh", address)) => ssh::connect(&uri, address, has_others).await?,
             Some(("tcp", address)) => tcp::connect(&uri, address, connection).await?,
             _ => {
                 let why = format!(
@@ -238,9 +247,15 @@ impl Client {
         Ok(Self::over(uri.to_owned(), ssh::through(uri, ssh).await?))
     }
 
-    fn over(host: String, channel: Channel) -> Self {
-        let connection =
-            Connection { host, tls_ca: None, tls_cert: None, tls_key: None, node: None };
+    pub(crate) fn over(host: String, channel: Channel) -> Self {
+        let connection = Connection {
+            host,
+            tls_ca: None,
+            tls_cert: None,
+            tls_key: None,
+            identity: None,
+            node: None,
+        };
         Self { channel, connection: Arc::new(connection), typed: None, node: TargetNode::default() }
     }
 

@@ -13,6 +13,8 @@ pub struct Connection {
     pub tls_ca: Option<PathBuf>,
     pub tls_cert: Option<PathBuf>,
     pub tls_key: Option<PathBuf>,
+    /// Takes the place of the three files.
+    pub identity: Option<weft_identity::Identity>,
     /// The node for calls about containers and local networks, if the daemon is a manager.
     pub node: Option<String>,
 }

@@ -75,6 +75,10 @@ impl Error {
             Self::Unreachable { uri, .. } if uri.starts_with("tcp://") => Some(
                 "check that the daemon runs there, that it is in a cluster, and that its port is open".into(),
             ),
+            Self::Unreachable { uri, .. } if uri.starts_with("ssh://") => {
+                let login = uri.split('/').nth(2).unwrap_or_default();
+                Some(format!("this must work: ssh ssh://{login} weft info"))
+            }
             Self::Unreachable { is_denied: true, .. } => {
                 Some("the daemon only accepts connections from root: use sudo".into())
             }

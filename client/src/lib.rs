@@ -8,6 +8,7 @@
 mod client;
 mod connection;
 mod error;
+pub mod login;
 mod ssh;
 pub mod status;
 mod tcp;
@@ -17,3 +18,4 @@ pub use client::{Client, RETRY_FOR, TargetNode, request_id};
 pub use connection::{Connection, DEFAULT_HOST};
 pub use error::{Error, refusal};
 pub use ssh::Login;
+pub use tcp::identity;

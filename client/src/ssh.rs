@@ -7,12 +7,29 @@ use std::{
     os::{fd::OwnedFd, unix::net::UnixStream},
     str::FromStr,
 };
+use std::{
+    fs,
+    os::unix::fs::{DirBuilderExt as _, MetadataExt as _},
+    time::Duration,
+};
 
+use tokio::process::Child;
 use tokio::process::Command;
 use tonic::transport::Channel;
 use weft_proto::v1::{InfoRequest, cluster_service_client::ClusterServiceClient};
 
 use crate::error::Error;
+
+const OPTIONS: [&str; 6] = [
+    "-T",
+    "-oRemoteCommand=none",
+    "-oClearAllForwardings=yes",
+    "-oConnectTimeout=60",
+    "-oServerAliveInterval=15",
+    "-oServerAliveCountMax=4",
+];
+/// For a host that has others to take its place.
+const IMPATIENT: [&str; 2] = ["-oConnectTimeout=10", "-oServerAliveInterval=3"];
 
 /// A destination of ssh: `[USER@]HOST[:PORT]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,6 +76,49 @@ impl fmt::Display for Login {
 }
 
 impl Login {
+    /// Returns ssh with the options of all our logins, and with `more`. The remote command comes next.
+    pub fn command(&self, more: &[String]) -> Command {
+        let mut ssh = Command::new("ssh");
+        // The first value of an option counts.
+        ssh.args(more).args(OPTIONS).args(self.arguments());
+        ssh
+    }
+
+    /// Returns the value that the user's configuration gives to an option, whose name is in lower case.
+    pub async fn configured(&self, option: &str) -> Option<String> {
+        let output = Command::new("ssh")
+            .arg("-G")
+            .args(self.arguments())
+            .stdin(std::process::Stdio::null())
+            .output()
+            .await
+            .ok()?;
+        String::from_utf8(output.stdout)
+            .ok()?
+            .lines()
+            .find_map(|line| line.strip_prefix(option)?.strip_prefix(' '))
+            .map(str::to_owned)
+    }
+
+    /// Returns the options with which the commands of a minute share one login: firewalls limit new ones.
+    async fn sharing(&self) -> Option<[String; 3]> {
+        // TMPDIR may be too long for the address of a socket.
+        let (user, own) = (nix::unistd::geteuid().as_raw(), self.configured("controlpath").await);
+        let home =
+            std::env::var("HOME").ok().filter(|it| it.len() < 35 && !it.contains([' ', '%', '"']));
+        let dir = home
+            .map_or_else(|| format!("/tmp/weft-ssh-{user}"), |home| format!("{home}/.ssh/weft"));
+        let _ = fs::DirBuilder::new().mode(0o700).recursive(true).create(&dir);
+        fs::symlink_metadata(&dir).ok().filter(|it| {
+            own.is_none() && it.is_dir() && it.uid() == user && it.mode() & 0o077 == 0
+        })?;
+        Some([
+            "-oControlMaster=auto".to_owned(),
+            "-oControlPersist=60".to_owned(),
+            format!("-oControlPath={dir}/%C"),
+        ])
+    }
+
     /// Returns the login of `ssh://LOGIN[/SOCKET]`.
     pub fn of_uri(uri: &str) -> Option<Self> {
         uri.strip_prefix("ssh://")?.split('/').next()?.parse().ok()
@@ -80,49 +140,68 @@ impl Login {
     }
 }
 
-pub(crate) async fn connect(uri: &str, address: &str) -> Result<Channel, Error> {
-    let args = arguments(address).ok_or_else(|| {
+pub(crate) async fn connect(uri: &str, address: &str, has_others: bool) -> Result<Channel, Error> {
+    let (login, command) = remote(address).ok_or_else(|| {
         Error::usage("--host", format!("{uri:?}: expected ssh://[USER@]HOST[:PORT][/SOCKET]"))
     })?;
-    let mut ssh = Command::new("ssh");
-    ssh.args(args);
+    let impatient = IMPATIENT.map(String::from).into_iter().filter(|_| has_others);
+    let mut ssh = login
+        .command(&Vec::from_iter(login.sharing().await.into_iter().flatten().chain(impatient)));
+    ssh.arg(command);
     through(uri, ssh).await
 }
 
 pub(crate) async fn through(uri: &str, ssh: Command) -> Result<Channel, Error> {
     let unreachable = |why: String| Error::unreachable(uri, why);
-    let mut stream =
-        Some(start(ssh).map_err(|error| unreachable(format!("cannot run ssh: {error}")))?);
+    let (stream, mut child) =
+        start(ssh).map_err(|error| unreachable(format!("cannot run ssh: {error}")))?;
+    let mut stream = Some(stream);
     // A second login could ask for a password in the middle of the output.
     let channel = weft_identity::stream_channel(move || {
         std::future::ready(stream.take().ok_or_else(|| io::Error::other("ssh has exited")))
     });
     let answer = ClusterServiceClient::new(channel.clone()).info(InfoRequest {}).await;
-    answer.map_err(|_| unreachable("no answer through ssh".to_owned()))?;
-    Ok(channel)
+    if answer.is_ok() {
+        return Ok(channel);
+    }
+    let ended = tokio::time::timeout(Duration::from_secs(1), child.wait()).await;
+    Err(unreachable(
+        match ended.ok().and_then(|it| it.ok()?.code()) {
+            Some(255) => "ssh has failed",
+            Some(127) => "the host has no weft in its PATH",
+            _ => "no answer through ssh",
+        }
+        .to_owned(),
+    ))
 }
 
-fn arguments(address: &str) -> Option<Vec<String>> {
+fn remote(address: &str) -> Option<(Login, String)> {
     let (login, socket) = address.split_once('/').unwrap_or((address, ""));
     let login: Login = login.parse().ok()?;
     let host = format!("--host=unix:///{socket}");
     let words = ["weft"].into_iter().chain((!socket.is_empty()).then_some(host.as_str()));
     let command = shlex::try_join(words.chain(["system", "dial-stdio"])).ok()?;
-    Some([vec!["-T".into()], login.arguments(), vec![command]].concat())
+    Some((login, command))
 }
 
 /// Starts ssh, which ends when the returned stream is closed.
-fn start(mut ssh: Command) -> io::Result<tokio::net::UnixStream> {
+fn start(mut ssh: Command) -> io::Result<(tokio::net::UnixStream, Child)> {
     let (ours, theirs) = UnixStream::pair()?;
     let theirs = OwnedFd::from(theirs);
-    ssh.stdin(theirs.try_clone()?).stdout(theirs).spawn()?;
+    let child = ssh.stdin(theirs.try_clone()?).stdout(theirs).spawn()?;
     ours.set_nonblocking(true)?;
-    tokio::net::UnixStream::from_std(ours)
+    Ok((tokio::net::UnixStream::from_std(ours)?, child))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn arguments(address: &str) -> Option<Vec<String>> {
+        remote(address).map(|(login, command)| {
+            [vec![OPTIONS[0].into()], login.arguments(), vec![command]].concat()
+        })
+    }
 
     #[test]
     fn addresses_stay_text() {

@@ -100,7 +100,10 @@ impl File {
     }
 }
 
-fn identity(connection: &Connection) -> Result<Identity, Error> {
+pub fn identity(connection: &Connection) -> Result<Identity, Error> {
+    if let Some(identity) = &connection.identity {
+        return Ok(identity.clone());
+    }
     let roots = File::read("--tls-ca", connection.tls_ca.as_ref())?.with_certificates()?;
     let own = File::read("--tls-cert", connection.tls_cert.as_ref())?.with_certificates()?;
     let key = File::read("--tls-key", connection.tls_key.as_ref())?;

@@ -160,8 +160,37 @@ impl ClusterService for ClusterApi {
         self.retries.once(&request.request_id, &request, left).await.map(Response::new)
     }
 
-    async fn info(&self, _: Request<InfoRequest>) -> Answer<InfoResponse> {
-        info(&*self.node()?).await.map(Response::new)
+    async fn info(&self, request: Request<InfoRequest>) -> Answer<InfoResponse> {
+        let all = info(&*self.node()?).await?;
+        if request.extensions().get::<convert::team::Limited>().is_none() {
+            return Ok(Response::new(all));
+        }
+        let InfoResponse {
+            version,
+            hostname,
+            architecture,
+            cluster_active,
+            cluster_id,
+            node_id,
+            is_manager,
+            managers,
+            manager_count,
+            node_count,
+            ..
+        } = all;
+        Ok(Response::new(InfoResponse {
+            version,
+            hostname,
+            architecture,
+            cluster_active,
+            cluster_id,
+            node_id,
+            is_manager,
+            managers,
+            manager_count,
+            node_count,
+            ..Default::default()
+        }))
     }
 
     async fn inspect(&self, _: Request<InspectClusterRequest>) -> Answer<InspectClusterResponse> {

@@ -37,6 +37,7 @@ mod moved;
 mod node;
 mod origin;
 mod pages;
+mod problems;
 mod public;
 mod recovery;
 mod refusal;
@@ -146,6 +147,9 @@ pub async fn run(args: DaemonArgs) -> Result<(), Failure> {
     let docker = docker.serve();
     let metrics =
         metrics.map(|server| server.spawn(&waiting, metrics::Scraper::new(Arc::downgrade(&node))));
+    let _alerts = tokio_util::task::AbortOnDropHandle::new(tokio::spawn(
+        weft_proto::vital::endless("alerts", problems::alert(Arc::downgrade(&node))),
+    ));
     let web = web.map(|server| {
         let client = Client::local(&node.settings().socket());
         let site = weft_web::Web::new(client, server.address, weft_web::Audience::Anyone);

@@ -53,6 +53,9 @@ async fn collect(node: &Node) -> Vec<Family> {
     all.extend(cluster::membership(node));
     if let Some(manager) = node.manager() {
         all.extend(cluster::families(&manager));
+        if manager.is_leader() {
+            all.extend(crate::problems::read(node).await.into_iter().flat_map(cluster::problems));
+        }
     }
     all
 }

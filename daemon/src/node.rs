@@ -54,6 +54,7 @@ pub struct Node {
     membership: MembershipStore,
     worker: Arc<Worker>,
     waiting: PendingAddresses,
+    pub(super) audit: Arc<weft_manager::audit::AuditLog>,
     serve: ServeClusterPort,
     slot: ManagerSlot,
     managers: watch::Sender<Option<Manager>>,
@@ -137,6 +138,7 @@ impl Node {
         );
         config.timings = timings::of_manager();
         config.cipher = self.membership.cipher();
+        config.audit = Some(Arc::clone(&self.audit));
         config.plugins = Some(self.worker.drivers());
         config
     }

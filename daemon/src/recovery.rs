@@ -206,6 +206,7 @@ fn regained_access(state: &State) -> Vec<String> {
     let devices = state.devices().filter(|(_, it)| !it.removed && !it.has_expired(now)).count();
     let kinds = [
         (clients > 0, "client certificates", "weft cluster client-cert --ls"),
+        (state.users().next().is_some(), "users", "weft user ls"),
         (devices > 0, "devices", "weft device ls"),
         (state.nodes().count() > 1, "nodes", "weft node ls"),
         (true, "join tokens", "weft cluster join-token --ls worker, and manager"),

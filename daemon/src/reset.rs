@@ -32,11 +32,13 @@ const SYSTEMD: &str = "/run/systemd/system";
 const END_WITHIN: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(20);
 /// Files of the daemon in directories that may contain other files.
-const IN_STATE_DIR: [&str; 27] = [
+const IN_STATE_DIR: [&str; 29] = [
     "assignments",
     "assignments.changes",
     "assignments.changes.new",
     "assignments.new",
+    "audit.json",
+    "audit.json.1",
     "flows.json",
     "flows.json.new",
     "attachments",

@@ -41,7 +41,7 @@ use weft_proto::{
         FILE_DESCRIPTOR_SET, address_service_server::AddressServiceServer,
         agent_service_server::AgentServiceServer,
         attachment_service_server::AttachmentServiceServer,
-        cluster_service_server::ClusterServiceServer,
+        audit_service_server::AuditServiceServer, cluster_service_server::ClusterServiceServer,
         container_layer_service_server::ContainerLayerServiceServer,
         container_service_server::ContainerServiceServer,
         device_gateway_service_server::DeviceGatewayServiceServer,
@@ -226,7 +226,8 @@ fn services(node: &Arc<Node>) -> (AuthorizationLayer, Routes) {
     let identity = move || Some(own.upgrade()?.joined()?.identity.clone());
     let gate =
         AuthorizationLayer::new(Arc::clone(node.slot()), Arc::new(move || cluster_facts(&weak)))
-            .asking_managers(Arc::new(identity));
+            .asking_managers(Arc::new(identity))
+            .recording(Arc::clone(&node.audit));
     let weak = Arc::downgrade(node);
     let agent = AgentApi::new(node.worker())
         .with_edge(&node.settings().run_dir)
@@ -240,6 +241,10 @@ fn services(node: &Arc<Node>) -> (AuthorizationLayer, Routes) {
         .add_service(PortForwardServiceServer::new(Sources::from(&**node.worker())))
         .add_service(VolumeBackupServiceServer::new(Sources::from(&**node.worker())))
         .add_service(TrafficServiceServer::new(Sources::from(&**node.worker())))
+        .add_service(AuditServiceServer::new(api::audit::AuditApi(
+            api::Api::new(Arc::clone(node.slot())),
+            Arc::clone(&node.audit),
+        )))
         .add_service(EventServiceServer::new(EventApi))
         .add_service(LocalNetworkServiceServer::new(NetworkApi::new(node.worker())))
         .add_service(ImageServiceServer::new(ImageApi::new(node.worker())))

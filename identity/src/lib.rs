@@ -52,6 +52,7 @@ pub mod token;
 mod trial;
 mod trust;
 pub mod unix;
+mod user_token;
 mod verify;
 pub mod wireguard;
 
@@ -87,6 +88,7 @@ pub use trust::{IssuedError, issued_by};
 pub use unix::{
     UnixConnected, bind_unix, inner_channel, stream_channel, unix_channel, unix_incoming,
 };
+pub use user_token::UserToken;
 
 /// ALPN name of HTTP/2 (RFC 7301, RFC 9113 section 3.1).
 pub const ALPN_H2: &[u8] = b"h2";

@@ -19,10 +19,13 @@ pub enum Role {
     Client,
     /// A client of the API with read-only access.
     Reader,
+    /// A client whose rights are in the state. Releases before 0.4.0 reject it.
+    User,
 }
 
 impl Role {
-    pub const ALL: [Self; 4] = [Self::Manager, Self::Worker, Self::Client, Self::Reader];
+    pub const ALL: [Self; 5] =
+        [Self::Manager, Self::Worker, Self::Client, Self::Reader, Self::User];
 
     /// Returns the organizational unit of the certificate, which is also its first DNS name.
     pub fn name(self) -> &'static str {
@@ -32,6 +35,7 @@ impl Role {
             Self::Client => "weft-client",
             // Release 0.1.0 does not know this role, and rejects its holder.
             Self::Reader => "weft-reader",
+            Self::User => "weft-user",
         }
     }
 }

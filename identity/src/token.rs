@@ -15,7 +15,7 @@ use thiserror::Error;
 use super::base36::{self, DecodeError};
 use super::{pasted, pem};
 
-const PREFIX: &str = "WFTKN";
+pub(crate) const PREFIX: &str = "WFTKN";
 /// The only token version so far.
 const VERSION: &str = "1";
 /// Number of parts: prefix, version, digest and secret.

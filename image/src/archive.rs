@@ -2,8 +2,11 @@
 
 mod file;
 mod layout;
+mod list;
+#[cfg(target_os = "linux")]
 mod load;
 mod oci;
+#[cfg(target_os = "linux")]
 mod save;
 
 use std::io;
@@ -13,7 +16,7 @@ use crate::digest::Digest;
 use crate::manifest::ManifestError;
 use crate::name::ImageName;
 use crate::platform::PlatformError;
-use crate::{store, tar};
+use crate::tar;
 
 pub use file::{Packed, Section};
 pub use layout::LayoutPath;
@@ -40,7 +43,8 @@ pub struct Loaded {
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error(transparent)]
-    Store(#[from] store::Error),
+    #[cfg(target_os = "linux")]
+    Store(#[from] crate::store::Error),
     #[error(transparent)]
     Archive(#[from] tar::Error),
     #[error("cannot read {path}: {source}")]

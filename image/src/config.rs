@@ -15,7 +15,7 @@ use crate::{digest::Digest, platform::Platform};
 pub use instruction::InstructionError;
 pub use merge::{DEFAULT_PATH, NoCommand, Options, merge_env};
 pub use public::without_environment;
-pub use signal::signal_number;
+pub use signal::{signal_name, signal_number};
 pub use spelling::respell;
 
 /// Config of an image. The digest of this document is the image's ID. Read it with

@@ -6,6 +6,7 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
+#[cfg(target_os = "linux")]
 use nix::sys::statfs::{PROC_SUPER_MAGIC, SYSFS_MAGIC, statfs};
 use tar::{Archive, Builder, Header};
 
@@ -47,8 +48,14 @@ pub fn pack(source: &Path, name: &str, owners: Owners, to: impl Write) -> io::Re
     archive.into_inner()?.flush()
 }
 
+#[cfg(target_os = "linux")]
 fn belongs_to_kernel(dir: &Path) -> bool {
     statfs(dir).is_ok_and(|fs| [PROC_SUPER_MAGIC, SYSFS_MAGIC].contains(&fs.filesystem_type()))
+}
+
+#[cfg(not(target_os = "linux"))]
+fn belongs_to_kernel(_: &Path) -> bool {
+    false
 }
 
 fn append(

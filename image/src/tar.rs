@@ -1,22 +1,29 @@
 //! Tar archives: reading, unpacking of layers for overlayfs, and rebuilding of the original archive
 //! byte for byte.
 
+#[cfg(target_os = "linux")]
 pub(crate) mod attributes;
 pub(crate) mod dir;
 mod header;
+#[cfg(target_os = "linux")]
 mod overlay;
 mod pax;
 mod read;
+#[cfg(target_os = "linux")]
 pub(crate) mod recipe;
+#[cfg(target_os = "linux")]
 mod room;
 mod sparse;
+#[cfg(target_os = "linux")]
 pub(crate) mod unpack;
+#[cfg(target_os = "linux")]
 pub(crate) mod xattr;
 
 use std::io;
 
 pub use header::write_header;
 pub(crate) use header::{BLOCK, is_header};
+#[cfg(target_os = "linux")]
 pub(crate) use overlay::is_opaque;
 pub(crate) use read::{Kind, Member, Reader};
 

@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::sleep;
 use weft_client::{Client, Error, once, pages};
 use weft_model::tunnel::tunnel_ports;
 use weft_proto::v1::{self, DoctorFinding, DoctorSeverity};
 
 use crate::{Result, server::Server};
 
-const POLL: Duration = Duration::from_millis(200);
+pub use crate::wait::wait;
+
 /// Attempts of a test with packets, which a busy host or a node that has just joined may fail.
 const TRIES: usize = 4;
 const PAUSE: Duration = Duration::from_secs(1);
@@ -42,25 +43,6 @@ pub fn ready(node: &v1::Node) -> Result {
         return Ok(());
     };
     Err(Error::refused(format!("node {}", node.hostname), why).or_hint("run `weft doctor` there"))
-}
-
-/// Repeats `look` until it succeeds, or else returns its last error.
-pub async fn wait<T>(
-    what: &str,
-    patience: Duration,
-    mut look: impl AsyncFnMut() -> Result<T>,
-) -> Result<T> {
-    let until = Instant::now() + patience;
-    let mut last = Error::refused(what, format!("no answer within {patience:?}"));
-    while Instant::now() < until {
-        match timeout_at(until, look()).await {
-            Ok(Ok(found)) => return Ok(found),
-            Ok(Err(error)) => last = error,
-            Err(_) => break,
-        }
-        sleep(POLL).await;
-    }
-    Err(last)
 }
 
 pub async fn findings(server: &Server) -> Result<Vec<DoctorFinding>> {

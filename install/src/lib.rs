@@ -15,6 +15,7 @@ pub mod health;
 mod server;
 mod session;
 mod source;
+mod wait;
 
 pub use facts::Facts;
 pub use server::Server;

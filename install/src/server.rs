@@ -16,6 +16,8 @@ use crate::{
 const UNIT: &str = include_str!("../../deploy/weft.service");
 /// Time for a daemon that listens to answer.
 const ANSWER: Duration = Duration::from_secs(60);
+/// `ufw limit` locks out a client at its sixth connection in 30 seconds.
+const LOGIN_PAUSE: Duration = Duration::from_secs(7);
 
 pub struct Server {
     pub facts: Facts,
@@ -28,7 +30,7 @@ pub struct Server {
 impl Server {
     /// Logs in, and looks at the host without changing it.
     pub async fn open(login: Login) -> Result<Self> {
-        let session = Session::open(login).await?;
+        let session = Session::open(login, false).await?;
         let (facts, info) = Default::default();
         let mut server = Self { facts, info, client: None, session };
         server.look().await?;
@@ -168,6 +170,48 @@ impl Server {
     async fn restart(&mut self, step: &str, patience: Duration) -> Result {
         let done = self.step(&format!("{step} {}", patience.as_secs())).await;
         done.and(self.look().await)
+    }
+
+    async fn boot_id(&self) -> Result<String> {
+        self.session
+            .output("cat /proc/sys/kernel/random/boot_id", tokio::io::empty())
+            .await
+            .map_err(|why| self.refused(why))
+    }
+
+    /// Reboots the host, and waits until its daemon answers after another boot.
+    pub async fn reboot(&mut self, patience: Duration) -> Result {
+        let (before, name) = (self.boot_id().await?, self.name().to_owned());
+        // The end of the connection may come before that of the command, and looks like its failure.
+        let asked = tokio::time::timeout(
+            ANSWER,
+            self.session
+                .output("sh -c 'PATH=$PATH:/sbin; reboot 2>&1 || echo failed'", tokio::io::empty()),
+        )
+        .await;
+        if let Some(why) = asked
+            .ok()
+            .and_then(std::result::Result::ok)
+            .as_ref()
+            .and_then(|said| said.strip_suffix("failed"))
+            .filter(|it| !it.contains("Terminated"))
+        {
+            return Err(self.refused(format!("cannot reboot: {}", why.trim())));
+        }
+        let mut is_back = false;
+        let look = async || {
+            if !is_back {
+                tokio::time::sleep(LOGIN_PAUSE).await;
+                self.session = Session::open(self.login().clone(), true).await?;
+                is_back = self.boot_id().await? != before;
+                if !is_back {
+                    return Err(self.refused("it has not rebooted"));
+                }
+            }
+            self.look().await?;
+            self.client().map(drop)
+        };
+        crate::wait::wait(&name, patience, look).await
     }
 
     async fn upload_unit(&self) -> Result {

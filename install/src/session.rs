@@ -17,16 +17,6 @@ const SCRIPT: &str = include_str!("host.sh");
 /// fish.
 const HOLD: &str = r#"sh -c 'echo; echo "weft-login $(id -u) $SSH_CONNECTION"; exec cat'"#;
 const GREETING: &str = "weft-login ";
-/// None of these concerns host keys or authentication.
-const OPTIONS: [&str; 7] = [
-    "-T",
-    "-oControlPersist=no",
-    "-oRemoteCommand=none",
-    "-oClearAllForwardings=yes",
-    "-oConnectTimeout=60",
-    "-oServerAliveInterval=15",
-    "-oServerAliveCountMax=4",
-];
 
 pub(crate) struct Session {
     pub login: Login,
@@ -39,12 +29,16 @@ pub(crate) struct Session {
 
 impl Session {
     /// Logs in. ssh may ask the user, and prints its own errors.
-    pub async fn open(login: Login) -> Result<Self> {
+    /// `is_quiet` hides the errors of ssh, for a host that is expected to be away.
+    pub async fn open(login: Login, is_quiet: bool) -> Result<Self> {
         let refused = |why: String| Error::refused(login.name(), why);
         // TMPDIR may be too long for the address of a socket.
         let dir = TempDir::with_prefix_in("weft-ssh.", "/tmp")
             .map_err(|source| Error::Io { what: "/tmp".into(), source })?;
         let mut ssh = ssh(&login, &dir, "yes");
+        if is_quiet {
+            ssh.stderr(Stdio::null());
+        }
         let master = ssh.arg(HOLD).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
         let mut master = master.map_err(|error| {
             refused(format!("cannot run ssh: {error}")).or_hint("install OpenSSH's client")
@@ -90,7 +84,7 @@ impl Session {
         output.map_err(|why| Error::refused(self.login.name(), why))
     }
 
-    async fn output(
+    pub async fn output(
         &self,
         line: &str,
         mut input: impl AsyncRead + Unpin,
@@ -117,15 +111,15 @@ impl Session {
 
     /// Returns the name or address that the user's configuration of ssh gives the host.
     pub async fn configured_host(&self) -> Option<String> {
-        let output = Command::new("ssh").arg("-G").args(self.login.arguments()).output().await;
-        let text = String::from_utf8(output.ok()?.stdout).ok()?;
-        text.lines().find_map(|line| line.strip_prefix("hostname ")).map(str::to_owned)
+        self.login.configured("hostname").await
     }
 }
 
 fn ssh(login: &Login, dir: &TempDir, is_master: &str) -> Command {
-    let mut command = Command::new("ssh");
-    command.args(OPTIONS).arg(format!("-oControlMaster={is_master}"));
-    command.arg("-S").arg(dir.path().join("socket")).args(login.arguments());
-    command
+    let socket = format!("-S{}/socket", dir.path().display());
+    login.command(&[
+        "-oControlPersist=no".to_owned(),
+        format!("-oControlMaster={is_master}"),
+        socket,
+    ])
 }

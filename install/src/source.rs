@@ -1,5 +1,6 @@
 //! The files to install: the running program, another one, or a directory of `make dist`.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::{
     collections::BTreeMap,
     env, fs, io,
@@ -10,6 +11,8 @@ use sha2::{Digest as _, Sha256};
 use weft_client::{Error, text_file};
 
 use crate::{Result, facts::Facts};
+
+static HAS_NO_DAEMON: AtomicBool = AtomicBool::new(false);
 
 const SUMS: &str = "SHA256SUMS";
 /// Each architecture as `uname` and as Debian names it.
@@ -51,9 +54,18 @@ pub struct Source {
 }
 
 impl Source {
+    /// Declares that the running program has no daemon, so that the files beside it are installed.
+    pub fn exclude_own_program() {
+        HAS_NO_DAEMON.store(true, Ordering::Relaxed);
+    }
+
     pub fn new(from: Option<&Path>) -> Result<Self> {
-        let path = from.unwrap_or(Path::new("/proc/self/exe"));
-        let path = fs::canonicalize(path).map_err(about(path))?;
+        let own = env::current_exe().unwrap_or_default();
+        let path = from.unwrap_or(&own);
+        let mut path = fs::canonicalize(path).map_err(about(path))?;
+        if from.is_none() && HAS_NO_DAEMON.load(Ordering::Relaxed) {
+            path.pop();
+        }
         if path.is_dir() {
             return Ok(Self { program: None, dir: path, read: BTreeMap::new() });
         }

@@ -4,6 +4,8 @@
 //! The handlers do not know about roles, certificates or forwarding: the authorization layer has
 //! handled them and has put the caller in the request's extensions.
 
+mod alerts;
+pub mod audit;
 mod bindings;
 mod by_hand;
 pub mod callbacks;
@@ -38,6 +40,7 @@ mod stacks;
 mod stopped;
 mod task_containers;
 mod tasks;
+mod users;
 pub mod votes;
 mod watch;
 mod worker_view;
@@ -54,13 +57,15 @@ use weft_proto::v1::route_service_server::RouteServiceServer;
 use weft_proto::v1::service_image_service_server::ServiceImageServiceServer;
 use weft_proto::v1::volume_move_service_server::VolumeMoveServiceServer;
 use weft_proto::v1::{
-    dispatcher_service_server::DispatcherServiceServer, flow_service_server::FlowServiceServer,
-    join_service_server::JoinServiceServer, network_service_server::NetworkServiceServer,
-    node_service_server::NodeServiceServer, policy_service_server::PolicyServiceServer,
-    raft_service_server::RaftServiceServer, secret_service_server::SecretServiceServer,
-    service_service_server::ServiceServiceServer, stack_service_server::StackServiceServer,
+    alert_service_server::AlertServiceServer, dispatcher_service_server::DispatcherServiceServer,
+    flow_service_server::FlowServiceServer, join_service_server::JoinServiceServer,
+    network_service_server::NetworkServiceServer, node_service_server::NodeServiceServer,
+    policy_service_server::PolicyServiceServer, raft_service_server::RaftServiceServer,
+    secret_service_server::SecretServiceServer, service_service_server::ServiceServiceServer,
+    stack_service_server::StackServiceServer,
     task_container_service_server::TaskContainerServiceServer,
-    task_service_server::TaskServiceServer, watch_service_server::WatchServiceServer,
+    task_service_server::TaskServiceServer, user_service_server::UserServiceServer,
+    watch_service_server::WatchServiceServer,
 };
 
 use crate::{
@@ -84,6 +89,8 @@ pub fn add_services(routes: Routes, slot: ManagerSlot) -> Routes {
         .add_service(NodeServiceServer::new(api.clone()))
         .add_service(NetworkServiceServer::new(api.clone()))
         .add_service(PolicyServiceServer::new(api.clone()))
+        .add_service(AlertServiceServer::new(api.clone()))
+        .add_service(UserServiceServer::new(api.clone()))
         .add_service(FlowServiceServer::new(api.clone()))
         .add_service(DeviceServiceServer::new(api.clone()))
         .add_service(RouteServiceServer::new(api.clone()))
@@ -116,7 +123,7 @@ impl Api {
         let manager = self.slot.load_full();
         let manager = manager
             .ok_or_else(|| Status::failed_precondition("this node is no longer a manager"))?;
-        Ok(Manager::clone(&manager))
+        Ok(manager.acting_for(crate::gate::ACTOR.try_with(Clone::clone).ok().flatten()))
     }
 }
 

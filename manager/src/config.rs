@@ -33,6 +33,7 @@ pub struct ManagerConfig {
     pub cipher: Cipher,
     /// The plugins of this node; none by default.
     pub plugins: Option<Arc<dyn Allocator>>,
+    pub audit: Option<Arc<crate::audit::AuditLog>>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -93,6 +94,7 @@ impl ManagerConfig {
             limits: LogLimits::default(),
             cipher: Cipher::default(),
             plugins: None,
+            audit: None,
         }
     }
 }

@@ -9,6 +9,7 @@ mod ending;
 mod forward;
 mod layer;
 mod managers;
+mod person;
 mod relay;
 mod rules;
 mod unlisted;
@@ -19,7 +20,8 @@ pub use layer::{
     AuthorizationLayer, AuthorizationService, ClusterFacts, ClusterFactsSource, Identities,
 };
 pub use managers::KnownManagers;
-pub use rules::{CallTarget, Callers, RULES, Rule, Shape, rule_of};
+pub(crate) use person::ACTOR;
+pub use rules::{CallTarget, Callers, RULES, Rule, Shape, Users, rule_of};
 
 /// Decides whether a caller may call a method, by its rule and the state.
 pub fn admit(
@@ -29,7 +31,7 @@ pub fn admit(
     state: Option<&weft_model::State>,
 ) -> Result<Caller, Denied> {
     let caller = caller::judge(credential, cluster, state)?;
-    if rule.callers.admit(&caller) {
+    if rule.admits(&caller) {
         return Ok(caller);
     }
     Err(match caller {
@@ -39,6 +41,12 @@ pub fn admit(
         | Caller::Manager(_)
         | Caller::Worker(_)
         | Caller::Client(_)
-        | Caller::Reader(_) => Denied::NotAllowed { caller: caller.word(), method: rule.path },
+        | Caller::User(_)
+        | Caller::Reader(_) => match rule.callers {
+            Callers::LOCAL if Callers::API.admit(&caller) => {
+                Denied::OnlyLocal { caller: caller.word(), method: rule.path }
+            }
+            _ => Denied::NotAllowed { caller: caller.word(), method: rule.path },
+        },
     })
 }

@@ -10,6 +10,7 @@ use std::{
 use tokio::sync::watch;
 use weft_model::State;
 
+use crate::audit::AuditLog;
 use crate::store::Store;
 
 /// Maximum number of steps. A watch that is further behind must start again.
@@ -73,12 +74,14 @@ impl History {
     }
 
     /// Records the states of the store until it stops.
-    pub(crate) async fn record(&self, store: &Store<State>) {
+    pub(crate) async fn record(&self, store: &Store<State>, audit: Option<&AuditLog>) {
         let mut changes = store.watch();
         loop {
             // One step per log entry: managers apply entries in batches of different sizes, and a watch
             // may continue on another manager from any of them.
-            for state in store.take_applied_states() {
+            let states = store.take_applied_states();
+            audit.iter().for_each(|log| log.add_changes(&states));
+            for state in states {
                 if state.revision() > *self.newest.borrow() {
                     self.push(state);
                 }
@@ -119,7 +122,8 @@ mod tests {
         let node = weft_manager_controller::fixtures::new_node(2, Default::default());
         let command = weft_model::Command::CreateCluster { cluster: Box::new(made), node };
         let mut state = State::default();
-        let proposal = weft_model::Proposal { request: None, now, commands: vec![command] };
+        let proposal =
+            weft_model::Proposal { request: None, now, commands: vec![command], note: None };
         state.apply(revision, &proposal).into_result().unwrap();
         Arc::new(state)
     }

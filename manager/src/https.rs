@@ -4,6 +4,7 @@
 pub(crate) mod authority;
 pub(crate) mod pem;
 pub(crate) mod visit;
+pub(crate) mod webhook;
 
 use std::sync::Arc;
 

@@ -77,7 +77,8 @@ async fn lead(core: &Arc<Core>, term: u64) {
 /// an empty entry behind it is applied, its outcome is known.
 async fn flush_proposals(core: &Core) {
     loop {
-        let proposal = Proposal { request: None, now: core.clock.now(), commands: Vec::new() };
+        let proposal =
+            Proposal { request: None, now: core.clock.now(), commands: Vec::new(), note: None };
         match core.store.propose(proposal).await {
             Ok(_) => return,
             Err(error) => warn!(%error, "failed to flush earlier proposals"),

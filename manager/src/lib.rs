@@ -8,7 +8,9 @@
 //! (decisions), `leader` (the loops that run the controllers), [`manager`], [`gate`], [`api`].
 #![forbid(unsafe_code)]
 
+pub mod alerts;
 pub mod api;
+pub mod audit;
 pub mod backup;
 pub mod ca;
 pub mod clock;

@@ -21,6 +21,7 @@ use weft_model::{
 };
 use weft_proto::vital;
 
+use crate::shared::Actor;
 use crate::{
     config::ManagerConfig,
     dispatcher::{FromWorker, SessionEnd, ToWorker},
@@ -63,6 +64,8 @@ pub enum StartError {
 pub struct Manager {
     pub(crate) core: Arc<Core>,
     tasks: Arc<Mutex<JoinSet<()>>>,
+    /// Reads and writes through this handle stay within the grant of this person.
+    actor: Option<Arc<Actor>>,
 }
 
 impl Manager {
@@ -102,7 +105,7 @@ impl Manager {
     }
 
     async fn write(&self, commands: Vec<Command>) -> Result<(), StartError> {
-        let proposal = Proposal { request: None, now: self.core.clock.now(), commands };
+        let proposal = Proposal { request: None, now: self.core.clock.now(), commands, note: None };
         self.core.store.propose(proposal).await?.1.into_result()?;
         Ok(())
     }
@@ -144,7 +147,10 @@ impl Manager {
     /// the cluster, and turns the others into workers.
     pub async fn restore(config: ManagerConfig, mut state: State) -> Result<Self, StartError> {
         let commands = recovery::doubt_volumes(&state, &[]);
-        state.apply(state.revision(), &Proposal { request: None, now: state.now(), commands });
+        state.apply(
+            state.revision(),
+            &Proposal { request: None, now: state.now(), commands, note: None },
+        );
         let (backend, address) = (Backend::Disk(config.dir.clone()), config.address.to_string());
         let store = store_config(&config);
         let group = next_group(&store.cluster_id, recovered_at(&config));
@@ -207,16 +213,30 @@ impl Manager {
         tasks.spawn(vital::finite("leader", leader::follow(Arc::clone(&core))));
         tasks.spawn(vital::finite("restrictions", Arc::clone(&core).signal_restrictions()));
         let shared = Arc::clone(&core);
-        tasks.spawn(vital::finite(
-            "watches",
-            async move { shared.history.record(&shared.store).await },
-        ));
-        Ok(Self { core, tasks: Arc::new(Mutex::new(tasks)) })
+        tasks.spawn(vital::finite("watches", async move {
+            shared.history.record(&shared.store, shared.audit.as_deref()).await
+        }));
+        Ok(Self { core, actor: None, tasks: Arc::new(Mutex::new(tasks)) })
     }
 
     /// Returns the state as last applied here; it may be behind the leader's.
     pub fn view(&self) -> Arc<State> {
-        self.core.store.view()
+        self.seen(self.core.store.view())
+    }
+
+    pub(crate) fn acting_for(&self, actor: Option<Arc<Actor>>) -> Self {
+        Self { actor, ..self.clone() }
+    }
+
+    pub(crate) fn grant(&self) -> Option<&Arc<weft_model::team::Grant>> {
+        self.actor.as_ref()?.grant.as_ref()
+    }
+
+    pub(crate) fn seen(&self, state: Arc<State>) -> Arc<State> {
+        match self.grant() {
+            Some(grant) => Arc::new(state.seen_by(grant)),
+            None => state,
+        }
     }
 
     /// Returns the replicated store, for status output.
@@ -260,7 +280,7 @@ impl Manager {
 
     /// Returns a state that has everything committed before this call.
     pub(crate) async fn current(&self) -> Result<Arc<State>, Status> {
-        self.core.current().await
+        Ok(self.seen(self.core.current().await?))
     }
 
     /// Lets `choose` decide on the current state, and writes its command. A repeated request is not
@@ -273,7 +293,24 @@ impl Manager {
         name: Option<Named>,
         mut choose: impl FnMut(&State, &mut dyn IdSource) -> Result<Command, Status> + Send,
     ) -> Result<(String, Arc<State>), Status> {
-        self.core.decide(name, &mut choose).await
+        let (id, state) = self.core.decide(self.actor.as_deref(), name, &mut choose).await?;
+        Ok((id, self.seen(state)))
+    }
+
+    pub(crate) async fn decide_all<T: Send>(
+        &self,
+        name: Option<Named>,
+        choose: impl FnMut(&State, &mut dyn IdSource) -> Result<(Vec<Command>, T), Status> + Send,
+    ) -> Result<Option<T>, Status> {
+        self.core.decide_all(self.actor.as_deref(), name, choose).await
+    }
+
+    pub(crate) async fn decide_each(
+        &self,
+        name: Option<Named>,
+        choose: impl FnOnce(&State) -> Vec<Command>,
+    ) -> Result<(weft_model::Outcome, Arc<State>), Status> {
+        self.core.decide_each(self.actor.as_deref(), name, choose).await
     }
 
     /// Runs the session of `node`, whose identity the caller has authenticated, until it ends or

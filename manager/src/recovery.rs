@@ -128,7 +128,7 @@ mod tests {
     fn managers_are_demoted_although_one_was_down_before() {
         let (mut state, now) = (State::default(), Time(1));
         let mut apply = |commands: &dyn Fn(&State) -> Vec<Command>| {
-            let proposal = Proposal { request: None, now, commands: commands(&state) };
+            let proposal = Proposal { request: None, now, commands: commands(&state), note: None };
             state.apply(1, &proposal).into_result().unwrap();
         };
         let node = |number| new_node(number, Role::Manager);
@@ -147,7 +147,10 @@ mod tests {
         assert_eq!(managers.map(|node| node.id).collect::<Vec<_>>(), [node_id(2)]);
 
         let commands = single_manager_commands(&state, node_id(1), node(1).description.address);
-        state.apply(2, &Proposal { request: None, now, commands }).into_result().unwrap();
+        state
+            .apply(2, &Proposal { request: None, now, commands, note: None })
+            .into_result()
+            .unwrap();
         let managers = Vec::from_iter(state.manager_nodes().map(|node| node.id));
         assert_eq!(managers, [node_id(1)], "a demoted manager can recover the cluster");
     }

@@ -1,6 +1,7 @@
 //! Shared by a manager's tasks and services: the store, the order of decisions, sessions and
 //! connections to other nodes.
 
+mod actor;
 mod agents;
 mod callbacks;
 mod channels;
@@ -35,6 +36,7 @@ use crate::{
     store::Store,
 };
 
+pub(crate) use actor::Actor;
 pub(crate) use callbacks::Line;
 pub(crate) use channels::{Channels, Reserved, Stream};
 use claims::InFlight;
@@ -56,6 +58,7 @@ pub(crate) struct Core {
     pub(crate) plugins: Option<Arc<dyn Allocator>>,
     pub(crate) sessions: Sessions,
     pub(crate) history: History,
+    pub(crate) audit: Option<Arc<crate::audit::AuditLog>>,
     pub(crate) faults: FaultBoard,
     /// Changes when a caller may have lost a permission.
     pub(crate) restrictions: tokio::sync::watch::Sender<()>,
@@ -74,6 +77,7 @@ impl Core {
     pub(crate) fn new(config: ManagerConfig, store: Store<State>, channels: Channels) -> Self {
         Self {
             history: History::new(store.view()),
+            audit: config.audit,
             faults: FaultBoard::default(),
             restrictions: Default::default(),
             store,

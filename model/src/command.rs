@@ -13,6 +13,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 pub use crate::request::{Digest, Named};
+use crate::team::{AlertProgress, AlertReceiver, Note, User};
 use crate::{
     acme::OrderStep,
     fault::{FaultId, FaultSpec},
@@ -47,6 +48,9 @@ pub struct Proposal {
     /// Time on the leader's clock.
     pub now: Time,
     pub commands: Vec<Command>,
+    /// It raises no level: a release before 0.4.0 skips it, and gets the same state.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub note: Option<Arc<Note>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -634,6 +638,23 @@ pub enum Command {
     /// Deletes a fault. A missing one is not an error.
     RemoveFault {
         id: FaultId,
+    },
+    /// Adds a user, or replaces the one with the same name and ID.
+    PutUser {
+        user: Arc<User>,
+    },
+    RemoveUser {
+        name: String,
+    },
+    AddAlert {
+        receiver: Arc<AlertReceiver>,
+    },
+    NoteAlert {
+        name: String,
+        progress: AlertProgress,
+    },
+    RemoveAlert {
+        name: String,
     },
 }
 

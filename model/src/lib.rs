@@ -28,6 +28,7 @@ pub mod spec;
 pub mod stack;
 pub mod state;
 pub mod task_state;
+pub mod team;
 pub mod time;
 pub mod tunnel;
 

@@ -13,6 +13,9 @@ pub const NO_CLUSTER: &str = "this node is not part of a cluster";
 /// Error for a command that was rejected and changed nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Rejected {
+    /// A command of a user is outside of the user's grant. It never reaches the log.
+    #[error("this user may not {what}")]
+    NotGranted { what: String, hint: String },
     /// No object of that kind has this name or ID.
     #[error("no such {kind}: {name}")]
     NotFound {
@@ -161,6 +164,7 @@ impl Rejected {
                 (!hint.is_empty()).then(|| hint.clone())
             }
             Self::Invalid(invalid) => invalid.hint.clone(),
+            Self::NotGranted { hint, .. } => Some(hint.clone()),
             Self::OtherRequest => Some("use a unique id for each request".to_owned()),
             Self::Token => Some("on a manager: weft cluster join-token worker|manager".to_owned()),
         }

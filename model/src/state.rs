@@ -9,7 +9,9 @@ mod client;
 mod clock;
 mod cluster;
 mod concerned;
+mod confine;
 mod container;
+mod deeds;
 mod device;
 mod difference;
 mod endpoint;
@@ -23,6 +25,7 @@ mod local;
 mod lookup;
 mod network;
 mod node;
+mod permit;
 mod plugin;
 mod point_to_point;
 mod policy;
@@ -36,7 +39,9 @@ mod secret;
 mod service;
 mod stack_release;
 mod task;
+mod team;
 mod tunnel;
+mod view;
 mod volume;
 mod volume_move;
 
@@ -51,6 +56,7 @@ pub use difference::{Pair, differences};
 pub use local::SubnetConstraints;
 
 use self::indexed::{Indexed, Referent};
+use crate::team::{AlertReceiver, Grant, Note, Transient, User};
 use crate::{
     acme::HostCertificate,
     command::{Applied, Command, Digest, Named, Outcome, Proposal},
@@ -135,6 +141,16 @@ pub struct State {
     /// See [`crate::schema`].
     #[serde(default, skip_serializing_if = "is_default")]
     level: Level,
+    #[serde(default, skip_serializing_if = "is_default")]
+    users: Map<String, User>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    alerts: Map<String, AlertReceiver>,
+    /// The note of the last entry, if that has changed something.
+    #[serde(skip)]
+    note: Transient<Option<Arc<Note>>>,
+    /// In a draft for a user: the grant that each command must stay within.
+    #[serde(skip)]
+    grant: Transient<Option<Arc<Grant>>>,
 }
 
 impl State {
@@ -142,10 +158,12 @@ impl State {
     /// is rejected, not at all. A retry of an identified write gets the first result.
     pub fn apply(&mut self, index: u64, proposal: &Proposal) -> Outcome {
         self.revision = index;
+        self.note.0 = None;
         self.now = self.now.max(proposal.now);
         if let Some(outcome) = proposal.request.as_ref().and_then(|named| self.repeated(named)) {
             return outcome;
         }
+        self.note.0.clone_from(&proposal.note);
         let results = match &proposal.commands[..] {
             all @ [Command::Transaction, ..] => vec![self.run_atomically(all); all.len()],
             all => all.chunks(1).map(|one| self.run_atomically(one)).collect(),
@@ -153,6 +171,7 @@ impl State {
         let outcome = Outcome { results };
         // A rejected write has changed nothing, so a retry may be applied.
         let changed = outcome.results.iter().any(Result::is_ok);
+        self.note.0.take_if(|_| !changed);
         if let Some(named) = proposal.request.as_ref().filter(|_| changed) {
             self.record(named.clone(), outcome.clone());
         }
@@ -177,8 +196,9 @@ impl State {
     /// Applies commands to a copy, which replaces the state only if all of them succeed.
     fn run_atomically(&mut self, commands: &[Command]) -> Result<Applied, Rejected> {
         let mut next = self.clone();
-        let applied =
-            commands.iter().try_fold(Applied::default(), |_, command| next.run(command))?;
+        let applied = commands.iter().try_fold(Applied::default(), |_, command| {
+            next.permit(command).and_then(|()| next.run(command))
+        })?;
         *self = next;
         Ok(applied)
     }
@@ -320,6 +340,11 @@ impl State {
                 })
             }
             Command::ForgetContainer { id } => self.forget_container(*id),
+            Command::PutUser { user } => self.put_user(user),
+            Command::RemoveUser { name } => self.remove_user(name),
+            Command::AddAlert { receiver } => self.add_alert(receiver),
+            Command::NoteAlert { name, progress } => self.note_alert(name, progress),
+            Command::RemoveAlert { name } => self.remove_alert(name),
             Command::NoteClient { certificate } => self.note_client(certificate),
             Command::RevokeClient { serials } => self.revoke_client(serials),
             Command::NodeCleared { id } => self.node_cleared(*id),

@@ -194,14 +194,18 @@ pub fn of(service: &v1::Service, tasks: &[&v1::Task], now: Timestamp) -> Option<
         let why = stuck.map(|stuck| format!(": {}", stuck.reason)).unwrap_or_default();
         return found(Severity::Note, format!("{during}{}{why}", updated(service, tasks)), ps);
     }
-    let rollback = service.update_status.as_ref().filter(|it| {
-        it.state == "rollback_completed"
-            && now.duration_since(time(it.completed_at.as_ref())) < LATELY
-    });
+    let rollback = recent_rollback(service, now);
     // `docker stack deploy` drops the warnings for a new service, so this may be the only one.
     let unused = || unused_log::of(spec).warnings().into_iter().next();
     let skipped = || Some(format!("skipped the run of {}", Runs::local(service)?.skipped_text()?));
     found(Severity::Note, rollback.map(update_text).or_else(skipped).or_else(unused)?, ps)
+}
+
+pub(crate) fn recent_rollback(service: &v1::Service, now: Timestamp) -> Option<&v1::UpdateStatus> {
+    service.update_status.as_ref().filter(|it| {
+        it.state == "rollback_completed"
+            && now.duration_since(time(it.completed_at.as_ref())) < LATELY
+    })
 }
 
 /// Returns whether an update has paused on request.

@@ -16,6 +16,7 @@ pub struct Objects {
     pub forks: Vec<v1::VolumeFork>,
     pub tasks: Vec<v1::Task>,
     pub faults: Vec<v1::Fault>,
+    pub alerts: Vec<v1::Alert>,
     /// Positions of tasks by the IDs of their node, service and networks, which are all unique.
     positions: BTreeMap<String, Vec<usize>>,
 }
@@ -35,6 +36,7 @@ impl Objects {
             forks: or_none(bindings)?.forks,
             tasks: tasks.into_inner().tasks,
             faults: or_none(faults)?.faults,
+            alerts: or_none(client.alerts().list(v1::ListAlertsRequest {}).await)?.alerts,
             positions: BTreeMap::new(),
         };
         all.nodes.sort_by(|a, b| a.hostname.cmp(&b.hostname));
@@ -64,7 +66,9 @@ impl Objects {
 /// Returns an empty answer if the daemon is of a release without that kind of object.
 pub fn or_none<T: Default>(answer: Result<tonic::Response<T>, Status>) -> Result<T, Status> {
     match answer {
-        Err(status) if status.code() == Code::Unimplemented => Ok(T::default()),
+        Err(status) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => {
+            Ok(T::default())
+        }
         answer => Ok(answer?.into_inner()),
     }
 }

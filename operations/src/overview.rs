@@ -32,6 +32,32 @@ pub struct Overview {
     /// Problems of routes.
     pub routes: Vec<Problem>,
     pub paths: Vec<crate::paths::Broken>,
+    /// The one list for `top`, the page, the metrics and the alerts.
+    pub problems: Vec<Trouble>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub struct Trouble {
+    /// `node`, `service`, `route`, `path`, `alert` or `rollback`.
+    pub kind: &'static str,
+    pub name: String,
+    #[serde(flatten)]
+    pub problem: Problem,
+}
+
+impl Trouble {
+    /// The service is healthy again, but whoever has started the release may not know of its end.
+    pub fn is_rollback(&self) -> bool {
+        self.kind == "rollback"
+    }
+}
+
+/// Returns the problems of the cluster, without measuring its traffic.
+pub async fn problems(client: &Client) -> Result<Vec<Trouble>, Status> {
+    let all = Objects::read(client).await?;
+    let routes =
+        client.routes().list(v1::ListRoutesRequest { stats: true }).await?.into_inner().routes;
+    Ok(Sampler::default().sum_up(&all, &routes).problems)
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -92,15 +118,24 @@ impl Sampler {
         // Managers that cannot write still answer, with the last state that they have recorded.
         for node in overview.nodes.iter_mut().filter(|node| silent.contains(&node.id)) {
             let text = format!("node {} is recorded as ready, but does not answer", node.name);
-            node.problem.get_or_insert(Problem { text, hint: "weft doctor".to_owned() });
+            if node.problem.is_none() {
+                let problem =
+                    node.problem.insert(Problem { text, hint: "weft doctor".to_owned() }).clone();
+                overview.problems.push(Trouble { kind: "node", name: node.name.clone(), problem });
+            }
         }
         Ok(overview)
     }
 
     /// Returns the summaries in the order of the objects.
     pub fn sum_up(&self, all: &Objects, routes: &[v1::Route]) -> Overview {
-        let ailing = routes.iter().filter_map(|it| routes::condition(it, Timestamp::now()));
-        Overview {
+        let ailing = routes.iter().filter_map(|it| {
+            Some((&it.spec.as_ref()?.name, routes::condition(it, Timestamp::now())?))
+        });
+        let ailing = Vec::from_iter(
+            ailing.map(|(name, it)| (name, Problem { text: it.text, hint: it.hint })),
+        );
+        let mut overview = Overview {
             nodes: all.nodes.iter().map(|it| self.node(it, all)).collect(),
             services: all
                 .services
@@ -110,8 +145,49 @@ impl Sampler {
             networks: all.networks.iter().map(|it| network(it, all.running(&it.id))).collect(),
             paths: crate::paths::broken(&all.nodes),
             faults: all.faults.iter().filter_map(fault_line).collect(),
-            routes: ailing.map(|it| Problem { text: it.text, hint: it.hint }).collect(),
+            routes: ailing.iter().map(|(_, it)| it.clone()).collect(),
+            problems: Vec::new(),
+        };
+        let mut add = |kind, name: &str, problem: Option<Problem>| {
+            overview.problems.extend(problem.map(|problem| Trouble {
+                kind,
+                name: name.to_owned(),
+                problem,
+            }))
+        };
+        overview.nodes.iter().for_each(|it| add("node", &it.name, it.problem.clone()));
+        for (it, service) in overview.services.iter().zip(&all.services) {
+            add("service", &it.name, it.problem.clone());
+            let text = condition::recent_rollback(service, Timestamp::now())
+                .map(|status| format!("service {}: {}", it.name, condition::update_text(status)));
+            add(
+                "rollback",
+                &it.name,
+                text.map(|text| Problem { text, hint: format!("weft service ps {}", it.name) }),
+            );
         }
+        ailing.into_iter().for_each(|(name, it)| add("route", name, Some(it)));
+        for path in overview.paths.iter().filter(|it| !it.has_detour) {
+            let ends = Vec::from_iter(
+                all.nodes.iter().filter(|it| path.nodes.contains(&it.id)).map(|it| &*it.hostname),
+            );
+            add(
+                "path",
+                &ends.join(","),
+                Some(Problem { text: path.text.clone(), hint: path.hint.clone() }),
+            );
+        }
+        for v1::Alert { name, error, .. } in all.alerts.iter().filter(|it| !it.error.is_empty()) {
+            add(
+                "alert",
+                name,
+                Some(Problem {
+                    text: format!("alert {name} is not delivered: {error}"),
+                    hint: format!("weft alert test {name}"),
+                }),
+            );
+        }
+        overview
     }
 
     fn node(&self, node: &v1::Node, all: &Objects) -> Node {

@@ -3,7 +3,8 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    time::Duration,
+    sync::{Arc, Mutex, PoisonError},
+    time::{Duration, Instant},
 };
 
 use futures::{StreamExt as _, stream};
@@ -11,7 +12,7 @@ use tokio::time::timeout;
 use weft_client::Client;
 use weft_docker_types::text::size;
 use weft_proto::{
-    convert::usage::add,
+    convert::usage::{INTERVAL, POINTS, add},
     v1::{self, UsagePoint, UsageSeries},
 };
 
@@ -67,6 +68,7 @@ struct Question {
     ids: BTreeSet<String>,
     /// Whether the present figures are incomplete without an answer.
     is_needed: bool,
+    is_down: bool,
 }
 
 #[derive(Debug, Default)]
@@ -76,11 +78,58 @@ pub struct Usage {
     missing: BTreeSet<String>,
 }
 
+/// The last series that each node has sent, by its ID and that of the series.
+#[derive(Clone, Default)]
+pub struct Past(Arc<Mutex<BTreeMap<[String; 2], (Instant, UsageSeries)>>>);
+
+impl Past {
+    /// Keeps an answer, or else returns the last one, followed by zeros for the time since.
+    fn complete(
+        &self,
+        node: &str,
+        ids: &BTreeSet<String>,
+        answer: Option<BTreeMap<String, UsageSeries>>,
+    ) -> BTreeMap<String, UsageSeries> {
+        let (mut kept, age) =
+            (self.0.lock().unwrap_or_else(PoisonError::into_inner), |at: &Instant| {
+                at.elapsed().div_duration_f32(INTERVAL).ceil() as usize
+            });
+        kept.retain(|_, (at, _)| age(at) < POINTS);
+        if let Some(answer) = answer {
+            kept.extend(
+                answer
+                    .iter()
+                    .map(|(id, it)| ([node.to_owned(), id.clone()], (Instant::now(), it.clone()))),
+            );
+            return answer;
+        }
+        let wanted = kept.iter().filter(|([of, id], _)| {
+            of == node && (ids.contains(id) || ids.is_empty() && id.is_empty())
+        });
+        let aged = |at, it: &UsageSeries| {
+            std::iter::repeat_n(UsagePoint::default(), age(at))
+                .chain(it.points.iter().copied())
+                .take(POINTS)
+                .collect()
+        };
+        wanted
+            .map(|([_, id], (at, it))| (id.clone(), UsageSeries { points: aged(at, it) }))
+            .collect()
+    }
+}
+
 impl Query {
     pub fn of_nodes<'a>(nodes: impl IntoIterator<Item = &'a v1::Node>) -> Self {
-        let up = nodes.into_iter().filter(|node| node.state() != v1::NodeState::Down);
-        let question = |hostname| Question { hostname, ids: BTreeSet::new(), is_needed: true };
-        let nodes = up.map(|node| (node.id.clone(), question(node.hostname.clone()))).collect();
+        let question = |node: &v1::Node| {
+            let is_down = node.state() == v1::NodeState::Down;
+            Question {
+                hostname: node.hostname.clone(),
+                ids: BTreeSet::new(),
+                is_needed: !is_down,
+                is_down,
+            }
+        };
+        let nodes = nodes.into_iter().map(|node| (node.id.clone(), question(node))).collect();
         Self { nodes, newest: false }
     }
 
@@ -95,11 +144,12 @@ impl Query {
 
     fn by<'a>(tasks: impl IntoIterator<Item = &'a v1::Task>, id: fn(&v1::Task) -> &String) -> Self {
         let mut query = Self::default();
-        for task in tasks.into_iter().filter(|task| !task.node_id.is_empty() && !task.node_down) {
+        for task in tasks.into_iter().filter(|task| !task.node_id.is_empty()) {
             let question = query.nodes.entry(task.node_id.clone()).or_default();
             question.hostname.clone_from(&task.node_hostname);
             question.ids.insert(id(task).clone());
             question.is_needed |= is_running(task);
+            question.is_down |= task.node_down;
         }
         query
     }
@@ -115,20 +165,37 @@ impl Query {
     }
 
     pub async fn ask(self, client: Client) -> Usage {
+        self.ask_with(client, Past::default()).await
+    }
+
+    /// Like [`Self::ask`]. The share of a node that does not answer is its last answer in `past`.
+    pub async fn ask_with(self, client: Client, past: Past) -> Usage {
         let ask = |(node, question): (String, Question)| {
             let ids = question.ids.iter().cloned().collect();
             let request = v1::UsageHistoryRequest { ids, newest: self.newest };
             let mut runtime = client.on_node(&node).runtime();
-            async move { (timeout(PATIENCE, runtime.history(request)).await, node, question) }
+            async move {
+                let answer = if question.is_down {
+                    None
+                } else {
+                    timeout(PATIENCE, runtime.history(request)).await.ok().and_then(Result::ok)
+                };
+                (answer, node, question)
+            }
         };
         let mut answers = stream::iter(self.nodes).map(ask).buffer_unordered(PARALLEL);
         let mut usage = Usage::default();
         while let Some((answer, node, question)) = answers.next().await {
-            let Ok(Ok(answer)) = answer else {
-                usage.missing.extend(question.is_needed.then_some(question.hostname));
-                continue;
+            let answer = answer.map(|it| it.into_inner().series);
+            usage
+                .missing
+                .extend((question.is_needed && answer.is_none()).then_some(question.hostname));
+            let all = if self.newest {
+                answer.unwrap_or_default()
+            } else {
+                past.complete(&node, &question.ids, answer)
             };
-            for (id, series) in answer.into_inner().series {
+            for (id, series) in all {
                 let id = if id.is_empty() { node.clone() } else { id };
                 add(usage.series.entry(id).or_default(), series.points);
             }

@@ -30,6 +30,7 @@ pub mod service;
 pub mod session;
 pub mod status;
 pub mod task;
+pub mod team;
 pub mod unused_log;
 mod update;
 pub mod usage;

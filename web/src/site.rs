@@ -33,12 +33,26 @@ pub struct Web {
     source: Source,
     address: SocketAddr,
     audience: Audience,
+    /// The start of all paths, if that takes the place of the check of the user.
+    secret: String,
     samples: Mutex<(Sampler, Option<(Instant, Bytes)>)>,
 }
 
 impl Web {
     pub fn new(client: Client, address: SocketAddr, audience: Audience) -> Self {
-        Self { source: Source::new(client), address, audience, samples: Mutex::default() }
+        Self {
+            source: Source::new(client),
+            address,
+            audience,
+            secret: String::new(),
+            samples: Mutex::default(),
+        }
+    }
+
+    /// Serves the page to whoever knows `secret`, at `/SECRET/`. An empty one changes nothing.
+    #[must_use]
+    pub fn behind(self, secret: String) -> Self {
+        Self { secret, ..self }
     }
 
     async fn view(&self, address: &Address) -> Page {
@@ -71,6 +85,7 @@ impl Site for Web {
     fn admits(&self, stream: &TcpStream) -> bool {
         let is_own = |user: Uid| user.is_root() || user == Uid::effective();
         self.audience == Audience::Anyone
+            || !self.secret.is_empty()
             || owner::of_peer(stream).map(Uid::from).is_some_and(is_own)
     }
 
@@ -82,7 +97,11 @@ impl Site for Web {
                 "open this page as localhost or by its IP address\n",
             );
         }
-        let path = request.uri.path().trim_start_matches('/');
+        let Some(path) = request.uri.path().trim_start_matches('/').strip_prefix(&self.secret)
+        else {
+            return plain(StatusCode::FORBIDDEN, "open the address that weft ui has printed\n");
+        };
+        let path = path.trim_start_matches('/');
         let mut page = match path.split_once('/').unwrap_or((path, "")) {
             ("", "") => content("text/html; charset=utf-8", include_str!("assets/index.html")),
             ("page.css", "") => content("text/css", include_str!("assets/page.css")),

@@ -7,6 +7,7 @@ use jiff::Timestamp;
 use tokio::{sync::watch, time::timeout};
 use tonic::Status;
 use weft_client::{Client, Error};
+use weft_operations::usage::Past;
 use weft_operations::{
     objects::{Objects, or_none},
     overview::{Overview, Problem, Sampler},
@@ -41,6 +42,9 @@ pub(crate) struct Source {
     snapshots: Cache<Result<Snapshot, Problem>>,
     usage: Cache<Usage>,
     links: Cache<Links>,
+    audit: Cache<Result<v1::AuditResponse, Status>>,
+    releases: Cache<Vec<v1::StackRelease>>,
+    past: Past,
     flows: Cache<Result<v1::ListFlowsResponse, Status>>,
     volumes: Cache<(Vec<Listed>, Vec<String>)>,
 }
@@ -52,6 +56,9 @@ impl Source {
             snapshots: Cache::new(Duration::from_secs(1)),
             usage: Cache::new(INTERVAL / 2),
             links: Cache::new(INTERVAL),
+            audit: Cache::new(INTERVAL / 2),
+            releases: Cache::new(Duration::from_secs(1)),
+            past: Past::default(),
             flows: Cache::new(INTERVAL / 2),
             // For the sizes, the nodes visit every file.
             volumes: Cache::new(Duration::from_secs(60)),
@@ -60,6 +67,22 @@ impl Source {
 
     pub fn client(&self) -> Client {
         self.client.borrow().clone()
+    }
+
+    pub async fn audit(&self) -> Option<Arc<Result<v1::AuditResponse, Status>>> {
+        let (mut stub, request) =
+            (self.client().audit(), v1::AuditRequest { tail: 1_000, ..Default::default() });
+        self.audit.get("", async move { Ok(stub.list(request).await?.into_inner()) }).await
+    }
+
+    pub async fn releases(&self, stack: &str) -> Option<Arc<Vec<v1::StackRelease>>> {
+        let (mut stub, request) =
+            (self.client().stacks(), v1::StackHistoryRequest { stack: stack.to_owned() });
+        self.releases
+            .get(stack, async move {
+                stub.history(request).await.map(|it| it.into_inner().releases).unwrap_or_default()
+            })
+            .await
     }
 
     pub async fn flows(&self, stack: &str) -> Option<Arc<Result<v1::ListFlowsResponse, Status>>> {
@@ -91,7 +114,7 @@ impl Source {
     }
 
     pub async fn usage(&self, key: &str, query: Query) -> Option<Arc<Usage>> {
-        self.usage.get(key, query.ask(self.client())).await
+        self.usage.get(key, query.ask_with(self.client(), self.past.clone())).await
     }
 
     /// With `measure`, the nodes ping their peers.

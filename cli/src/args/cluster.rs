@@ -11,6 +11,8 @@ use super::FormatArgs;
 
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
+    /// Reboot the servers in turn, through ssh
+    Reboot(super::servers::RebootArgs),
     /// Install Weft on hosts through ssh, and make a cluster of them
     Up(super::servers::UpArgs),
     /// Upgrade Weft on the nodes through ssh, one at a time

@@ -8,7 +8,7 @@ use clap::{Arg, ArgAction, ArgMatches, Args, Command, parser::ValueSource};
 use weft_client::{Connection, DEFAULT_HOST};
 
 /// Commands that do not connect to a daemon.
-const OFFLINE: [&str; 5] = ["daemon", "lab", "context", "completion", "man"];
+const OFFLINE: [&str; 6] = ["schema", "daemon", "lab", "context", "completion", "man"];
 /// clap IDs of the copies.
 const HOST: &str = "connection-host";
 const CA: &str = "connection-tls-ca";
@@ -83,7 +83,7 @@ fn copy(mut command: Command, top: bool) -> Command {
 
 impl From<ConnectionFlags> for Connection {
     fn from(ConnectionFlags { host, tls_ca, tls_cert, tls_key, node }: ConnectionFlags) -> Self {
-        Self { host, tls_ca, tls_cert, tls_key, node }
+        Self { identity: None, host, tls_ca, tls_cert, tls_key, node }
     }
 }
 

@@ -9,6 +9,8 @@ pub const DEFAULT: &str = "default";
 
 #[derive(Debug, Subcommand)]
 pub enum ContextCommand {
+    /// Accept an invitation of weft user add, and use its cluster
+    Join { name: String, token: String },
     /// Save a connection under a name
     Create {
         name: String,

@@ -31,6 +31,7 @@ pub mod service;
 pub mod stack;
 pub mod system;
 pub mod target;
+pub mod team;
 pub mod trace;
 pub mod traffic;
 pub mod unsupported;
@@ -147,6 +148,14 @@ pub enum Command {
     Flows(traffic::FlowsArgs),
     /// Write the packets of a service as pcapng
     Capture(traffic::CaptureArgs),
+    /// Manage users and their rights
+    #[command(subcommand)]
+    User(team::UserCommand),
+    /// Send problems to webhooks
+    #[command(subcommand)]
+    Alert(team::AlertCommand),
+    /// Show who changed, entered or was refused what
+    Audit(team::AuditArgs),
     /// Forward ports of this host to a task on any node
     PortForward(port_forward::PortForwardArgs),
     /// Display a live view of the cluster, or a container's processes

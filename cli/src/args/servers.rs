@@ -64,3 +64,23 @@ fn timeout(text: &str) -> Result<Duration, String> {
     let time = values::duration(text).map_err(|error| error.to_string())?;
     (5..=86_400).contains(&time.as_secs()).then_some(time).ok_or("expected 5s to 24h".into())
 }
+
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Each node is drained first; a task with a volume waits for it. Workers come first and the leader \
+                  last. The command stops at the first node or service that does not come back."
+)]
+pub struct RebootArgs {
+    /// Logins of the hosts [default: all nodes]
+    #[arg(value_name = "[USER@]HOST[:PORT]")]
+    pub hosts: Vec<Login>,
+    /// Go on although the managers lose their quorum for a while, or another node is down
+    #[arg(long)]
+    pub force: bool,
+    /// Print the steps, and change nothing
+    #[arg(long)]
+    pub plan: bool,
+    /// Time for each drain, boot and recovery
+    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = timeout)]
+    pub timeout: Duration,
+}

@@ -17,7 +17,10 @@ pub fn check(cli: &Cli, matches: &ArgMatches) -> Result {
     };
     let here = "the command acts only on the host that it runs on";
     if let Some(node) = cli.connection.node.as_deref().filter(|node| *node != OWN) {
-        if let Command::Cluster(ClusterCommand::Up(_) | ClusterCommand::Upgrade(_)) = cli.command {
+        if let Command::Cluster(
+            ClusterCommand::Up(_) | ClusterCommand::Upgrade(_) | ClusterCommand::Reboot(_),
+        ) = cli.command
+        {
             return refuse(
                 "--node",
                 "the command logs in with ssh",
@@ -78,4 +81,31 @@ fn is_not_forwarded(command: &Command) -> bool {
 fn path(matches: &ArgMatches) -> String {
     let levels = std::iter::successors(matches.subcommand(), |(_, deeper)| deeper.subcommand());
     levels.map(|(name, _)| name).collect::<Vec<_>>().join(" ")
+}
+
+/// Returns whether any manager gives a command the same meaning. One about a node's own containers,
+/// images or volumes must not end up on another node.
+pub fn is_of_cluster(command: &Command, argv: &[std::ffi::OsString]) -> bool {
+    use ClusterCommand::{Backup, JoinToken, Reboot};
+    match command {
+        Command::Node(_) => {
+            argv.iter().all(|word| word != OWN) && argv.last().is_none_or(|word| word != "ps")
+        }
+        Command::Top(args) => args.container.is_none(),
+        Command::Service(_)
+        | Command::Stack(_)
+        | Command::Secret(_)
+        | Command::Config(_)
+        | Command::Route(_)
+        | Command::Policy(_)
+        | Command::Flows(_)
+        | Command::User(_)
+        | Command::Alert(_)
+        | Command::Audit(_)
+        | Command::Ui(_)
+        | Command::Cluster(Backup(_) | JoinToken(_) | Reboot(_)) => true,
+        // `up` pins the services that use paths of their host to the node of the context.
+        Command::Compose(args) => !matches!(args.command, super::compose::ComposeCommand::Up(_)),
+        _ => false,
+    }
 }

@@ -32,6 +32,9 @@ pub async fn run(client: &Client, command: ClusterCommand, context: &mut Context
         ClusterCommand::Up(_) | ClusterCommand::Upgrade(_) => {
             Err(CliError::refused("cluster", "this command makes its own connections"))
         }
+        ClusterCommand::Reboot(args) => {
+            Box::pin(super::servers::reboot::run(client, &args, context)).await
+        }
         ClusterCommand::Init(args) => init(client, args, context).await,
         ClusterCommand::Join(args) => join(client, args, context).await,
         ClusterCommand::JoinToken(args) => join_token(client, &args, context).await,

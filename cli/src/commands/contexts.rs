@@ -1,5 +1,8 @@
 //! `weft context ...`: connections that are saved in `~/.config/weft/contexts.json`.
 
+pub mod managers;
+mod user;
+
 use std::{
     collections::BTreeMap,
     env, fs, io,
@@ -22,6 +25,8 @@ use crate::{
     error::{CliError, Result},
     output::list::{self, Style},
 };
+
+pub use user::with_key;
 
 const COLUMNS: Columns = Columns {
     shown: &[("Name", "NAME"), ("Description", "DESCRIPTION"), ("Endpoint", "ENDPOINT")],
@@ -54,9 +59,10 @@ struct Endpoint {
 }
 
 /// Points the connection to the chosen context, or else to the current one.
-pub fn apply(chosen: Option<String>, connection: &mut Connection) -> Result {
+/// Returns whether that is another machine.
+pub fn apply(chosen: Option<String>, connection: &mut Connection) -> Result<bool> {
     if chosen.as_deref() == Some(DEFAULT) {
-        return Ok(());
+        return Ok(false);
     }
     let saved = Saved::load()?;
     let Endpoint { host, ca, cert, key, .. } = saved.get(&saved.current(chosen))?;
@@ -68,7 +74,7 @@ pub fn apply(chosen: Option<String>, connection: &mut Connection) -> Result {
     ] {
         *given = given.take().or(saved);
     }
-    Ok(())
+    Ok(!connection.host.starts_with("unix://"))
 }
 
 pub async fn run(
@@ -95,12 +101,19 @@ pub async fn run(
             saved.add(&name, Endpoint { description, ..parse(&endpoint)? })?;
             name
         }
+        ContextCommand::Join { name, token } => {
+            // The invitation works only once, so the name is checked first.
+            saved.add(&name, Endpoint::default())?;
+            saved.contexts.insert(name.clone(), user::join(&name, &token).await?);
+            saved.current.insert(name).clone()
+        }
         ContextCommand::Use { name } => {
             saved.get(&name)?;
             saved.current.insert(name).clone()
         }
         ContextCommand::Rm { force, names } => {
             names.iter().try_for_each(|name| saved.remove(name, force))?;
+            names.iter().for_each(|name| user::forget(name));
             names.join("\n")
         }
     };
@@ -197,6 +210,14 @@ pub fn remember(servers: &[Server], current: Option<(&str, &Server)>) -> Result 
     if let Some((name, manager)) = current {
         saved.contexts.entry(name.to_owned()).or_default().host = manager.uri();
         saved.current = Some(name.to_owned());
+        let others = servers.iter().filter(|it| it.info.is_manager).map(Server::uri).collect();
+        managers::Known {
+            cluster: manager.info.cluster_id.clone(),
+            addresses: Vec::new(),
+            hosts: others,
+            last: None,
+        }
+        .save(&manager.uri());
     }
     saved.save_to(&path).map_err(failed)
 }

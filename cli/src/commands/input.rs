@@ -78,6 +78,14 @@ pub struct Signals {
     others: Vec<(Signal, u32)>,
 }
 
+fn number_on_linux(kind: SignalKind) -> u32 {
+    match kind.as_raw_value() {
+        nix::libc::SIGUSR1 => 10,
+        nix::libc::SIGUSR2 => 12,
+        same => same.unsigned_abs(),
+    }
+}
+
 impl Signals {
     /// Signals for `exec`: only those that terminate a process.
     pub fn terminating(tty: bool) -> Result<Self> {
@@ -104,8 +112,7 @@ impl Signals {
             let resize = if tty { Some(signal(SignalKind::window_change())?) } else { None };
             let others = kinds
                 .into_iter()
-                // Signal numbers are small and positive.
-                .map(|kind| Ok((signal(kind)?, kind.as_raw_value().unsigned_abs())))
+                .map(|kind| Ok((signal(kind)?, number_on_linux(kind))))
                 .collect::<std::io::Result<_>>()?;
             Ok(Self { resize, others })
         })();

@@ -1,9 +1,11 @@
 //! Command implementations, one file per object type. A command gets a client, its arguments and
 //! its output streams, and does not depend on the process, so that tests can run it.
 
+mod alerts;
 pub mod archive_file;
 mod attached;
 pub mod attachments;
+mod audit;
 pub mod autolock;
 mod backup;
 pub mod binding;
@@ -68,6 +70,7 @@ pub mod terminal;
 pub mod trace;
 mod ui;
 mod unnamed_volumes;
+mod users;
 pub mod volume;
 mod volume_backup;
 mod volume_list;
@@ -199,6 +202,9 @@ pub async fn run(client: &Client, command: Command, context: &mut Context<'_>) -
         Command::Ui(args) => ui::run(client, &args, context).await,
         Command::Flows(args) => flows::run(client, &args, context).await,
         Command::Capture(args) => capture::run(client, &args, context).await,
+        Command::User(command) => users::run(client, command, context).await,
+        Command::Alert(command) => alerts::run(client, command, context).await,
+        Command::Audit(args) => audit::run(client, args, context).await,
         Command::Trace(args) => trace::trace(client, &args, context).await,
         Command::PortForward(args) => port_forward::run(client, &args, context).await,
         Command::Top(args) if args.container.is_none() => overview::top(client, context).await,

@@ -40,15 +40,15 @@ fn fit(text: &str, columns: usize, rows: usize) -> String {
     lines.join("\n")
 }
 
-fn render(Overview { nodes, services, networks, faults, routes, paths }: &Overview) -> String {
-    let problems = nodes.iter().map(|it| &it.problem).chain(services.iter().map(|it| &it.problem));
-    let problems: Vec<_> = problems
-        .flatten()
-        .chain(routes)
-        .map(|it| &it.text)
-        .chain(paths.iter().filter(|it| !it.has_detour).map(|it| &it.text))
-        .map(|text| format!("problem: {}\n", one_line(text)))
-        .collect();
+fn render(
+    Overview { nodes, services, networks, faults, routes: _, paths, problems }: &Overview,
+) -> String {
+    let problems = Vec::from_iter(
+        problems
+            .iter()
+            .filter(|it| !it.is_rollback())
+            .map(|it| format!("problem: {}\n", one_line(&it.problem.text))),
+    );
     let notes = faults.iter().chain(services.iter().filter_map(|it| it.note.as_ref()));
     let notes = notes.chain(paths.iter().filter(|it| it.has_detour).map(|it| &it.text));
     let notes: String = notes.map(|note| format!("note: {}\n", one_line(note))).collect();

@@ -1,5 +1,6 @@
 //! Work on several hosts at once, for `weft cluster up` and `weft cluster upgrade`.
 
+pub mod reboot;
 pub mod up;
 pub mod upgrade;
 
@@ -92,4 +93,19 @@ fn print_rows(rows: &[Vec<String>], context: &mut Context<'_>) {
     let escape = |row: &Vec<String>| row.iter().map(|cell| one_line(cell)).collect();
     let _ =
         context.out.write_all(table::align(&Vec::from_iter(rows.iter().map(escape))).as_bytes());
+}
+
+fn logins_of(
+    nodes: &[weft_proto::v1::Node],
+    verb: &str,
+    context: &mut Context<'_>,
+) -> Result<Vec<Login>> {
+    let known = super::contexts::logins()?;
+    let logins = nodes.iter().map(|node| {
+        known.get(&node.id).and_then(|text| text.parse().ok()).ok_or_else(|| {
+            Error::refused(format!("node {}", node.hostname), "its login is not known")
+                .or_hint(format!("name the hosts once: weft cluster {verb} USER@HOST..."))
+        })
+    });
+    all(logins, context)
 }

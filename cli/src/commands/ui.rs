@@ -22,7 +22,13 @@ pub(super) async fn run(client: &Client, args: &UiArgs, context: &mut Context<'_
     let listener = listen(args.port).await?;
     let address = listener.local_addr()?;
     let mut signals = Signals::terminating(false)?;
-    let url = format!("http://{address}/");
+    // Only Linux tells which user has made a connection.
+    let secret = if std::path::Path::new("/proc/net/tcp").exists() {
+        String::new()
+    } else {
+        weft_client::request_id() + "/"
+    };
+    let url = format!("http://{address}/{secret}");
     context.line(&url)?;
     context.out.flush()?;
     writeln!(context.err, "Serving the page to this user until Ctrl-C")?;
@@ -38,7 +44,7 @@ pub(super) async fn run(client: &Client, args: &UiArgs, context: &mut Context<'_
         }
     }
     tokio::select! {
-        () = serve(listener, Arc::new(Web::new(client.clone(), address, Audience::Owner))) => {}
+        () = serve(listener, Arc::new(Web::new(client.clone(), address, Audience::Owner).behind(secret))) => {}
         _ = signals.next() => {}
     }
     Ok(())
@@ -59,6 +65,9 @@ async fn listen(port: Option<u16>) -> Result<TcpListener> {
 
 /// Returns the program that opens an address, unless there is no desktop.
 fn browser() -> Option<String> {
+    if cfg!(target_os = "macos") {
+        return Some("open".to_owned());
+    }
     let set = |name| env::var(name).ok().filter(|value| !value.is_empty());
     let desktop = set("DISPLAY").or_else(|| set("WAYLAND_DISPLAY"));
     desktop.map(|_| "xdg-open".to_owned()).or_else(|| set("BROWSER"))

@@ -3,5 +3,6 @@
 
 #![forbid(unsafe_code)]
 
+#[cfg(target_os = "linux")]
 pub mod confine;
 pub mod file;

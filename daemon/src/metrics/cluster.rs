@@ -177,3 +177,14 @@ fn certificates(state: &State) -> Family {
     let help = "Expiry time of a route's certificate, in seconds since the epoch";
     gauges("route_certificate_expiry_timestamp", help, ends).in_unit(Unit::Seconds)
 }
+
+pub fn problems(all: Vec<weft_operations::overview::Trouble>) -> [Family; 2] {
+    // Two nodes may have one name.
+    let each = BTreeMap::from_iter(
+        all.into_iter().map(|it| (vec![("kind", it.kind.to_owned()), ("name", it.name)], 1.0)),
+    );
+    [
+        gauge("problems", "Number of problems of the cluster (reported by the leader)", each.len()),
+        gauges("problem", "A problem that weft top explains", each),
+    ]
+}

@@ -51,6 +51,7 @@ impl Node {
         };
         let worker = Arc::new(Worker::start(&config).await?);
         let node = Arc::new(Self {
+            audit: Arc::new(weft_manager::audit::AuditLog::new(&settings.state_dir)),
             reloaded: ArcSwap::from_pointee(settings.clone()),
             settings,
             machine: facts::machine(),

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use tar::{Archive, EntryType};
 
-use super::load::{Listed, resolve, symlink_target, text};
+use super::list::{Listed, resolve, symlink_target, text};
 use super::{DOCKER_LIST, Error, INDEX, blob_path, diff_ids, json, oci};
 use crate::compression::{decompress, is_compressed};
 use crate::config::ImageConfig;

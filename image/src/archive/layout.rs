@@ -9,6 +9,7 @@ use crate::config::ImageConfig;
 use crate::digest::Digest;
 use crate::manifest::{Descriptor, Index};
 use crate::platform::Platform;
+#[cfg(target_os = "linux")]
 use crate::store::Store;
 
 /// A layout and an optional tag in it, written `DIR[:TAG]`.
@@ -37,6 +38,7 @@ impl LayoutPath {
     }
 }
 
+#[cfg(target_os = "linux")]
 impl Store {
     /// Loads an image from a layout: the one with the given tag, else the only one, else `latest`.
     pub fn load_layout(&self, path: &LayoutPath, platform: &Platform) -> Result<Loaded, Error> {
@@ -78,6 +80,7 @@ impl Blobs for Layout<'_> {
         read(&self.0.join(blob_path(digest)))
     }
 
+    #[cfg(target_os = "linux")]
     fn layer(&self, store: &Store, blob: &Digest, diff_id: &Digest) -> Result<(), Error> {
         if store.has_layer(diff_id) {
             return Ok(());

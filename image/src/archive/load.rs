@@ -3,23 +3,18 @@
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 
-use serde::Deserialize;
-
+use super::list::{Listed, resolve, symlink_target, text};
 use super::oci::{self, Blobs};
 use super::{DOCKER_LIST, Error, INDEX, Loaded, blob_path, diff_ids, json};
 use crate::compression::{decompress, is_compressed};
 use crate::digest::Digest;
 use crate::manifest::Index;
-use crate::name::ImageName;
 use crate::platform::Platform;
 use crate::store::{Hold, NewImage, Store};
-use crate::tar::dir::{clean, join, split};
 use crate::tar::{BLOCK, Kind, Limits, Reader, is_header};
 
 /// Maximum total size of an archive's configs and manifests, in bytes.
 const MAX_DOCUMENTS: u64 = 64 << 20;
-/// Maximum number of links between a name and its file.
-const MAX_LINKS: usize = 40;
 
 /// Contents of an archive, by path.
 #[derive(Default)]
@@ -31,25 +26,6 @@ struct Contents<'a> {
     holds: Vec<Hold<'a>>,
     /// Layers that were not in the store before.
     new: Vec<Digest>,
-}
-
-/// An entry of Docker's list.
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub(super) struct Listed {
-    pub config: String,
-    repo_tags: Option<Vec<String>>,
-    layers: Option<Vec<String>>,
-}
-
-impl Listed {
-    pub(super) fn layers(&self) -> &[String] {
-        self.layers.as_deref().unwrap_or_default()
-    }
-
-    pub(super) fn names(&self) -> Vec<ImageName> {
-        self.repo_tags.iter().flatten().filter_map(|tag| tag.parse().ok()).collect()
-    }
 }
 
 impl Store {
@@ -169,23 +145,6 @@ impl Blobs for Contents<'_> {
     fn layer(&self, store: &Store, blob: &Digest, diff_id: &Digest) -> Result<(), Error> {
         self.check(store, &blob_path(blob), diff_id)
     }
-}
-
-/// Returns the path of the file that a name in a manifest leads to.
-pub(super) fn resolve(links: &BTreeMap<String, String>, name: &str) -> String {
-    let path = text(name.as_bytes()).unwrap_or_default();
-    let chain = std::iter::successors(Some(&path), |path| links.get(*path));
-    chain.take(MAX_LINKS).last().cloned().unwrap_or_default()
-}
-
-pub(super) fn symlink_target(path: &str, link: &[u8]) -> Option<String> {
-    let dir = if link.starts_with(b"/") { &[][..] } else { split(path.as_bytes()).0 };
-    text(&join(dir, link))
-}
-
-/// Returns the path in the form that manifests use, or `None` if they cannot refer to it.
-pub(super) fn text(path: &[u8]) -> Option<String> {
-    String::from_utf8(clean(path)).ok()
 }
 
 /// Detects layers by their content, because file names differ from tool to tool.

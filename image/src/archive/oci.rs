@@ -5,6 +5,7 @@ use crate::digest::Digest;
 use crate::manifest::{Descriptor, Document, Index, Manifest};
 use crate::name::ImageName;
 use crate::platform::Platform;
+#[cfg(target_os = "linux")]
 use crate::store::{NewImage, Store};
 
 /// Maximum depth of nested indexes. Tools write at most an index of indexes.
@@ -15,9 +16,11 @@ pub(super) trait Blobs {
     /// Returns a manifest or config.
     fn document(&self, digest: &Digest) -> Result<Vec<u8>, Error>;
 
+    #[cfg(target_os = "linux")]
     fn layer(&self, store: &Store, blob: &Digest, diff_id: &Digest) -> Result<(), Error>;
 }
 
+#[cfg(target_os = "linux")]
 pub(super) fn load(
     store: &Store,
     blobs: &impl Blobs,

@@ -1,9 +1,5 @@
 //! Names of signals.
 
-use std::str::FromStr as _;
-
-use nix::sys::signal::Signal;
-
 /// First real-time signal that programs can use.
 const REAL_TIME: i32 = 34;
 const MAX: i32 = 64;
@@ -20,7 +16,16 @@ pub fn signal_number(text: &str) -> Option<i32> {
             if offset.is_empty() { 0 } else { offset.strip_prefix('+')?.parse().ok()? };
         return (0..=MAX - REAL_TIME).contains(&offset).then_some(REAL_TIME + offset);
     }
-    Signal::from_str(&format!("SIG{name}")).ok().map(|signal| signal as i32)
+    (1..REAL_TIME)
+        .find(|number| signal_name(*number).and_then(|it| it.strip_prefix("SIG")) == Some(name))
+}
+
+/// The numbers are those of Linux, also on a client with others.
+pub fn signal_name(number: i32) -> Option<&'static str> {
+    const NAMES: &str = "SIGHUP SIGINT SIGQUIT SIGILL SIGTRAP SIGABRT SIGBUS SIGFPE SIGKILL SIGUSR1 SIGSEGV SIGUSR2 \
+        SIGPIPE SIGALRM SIGTERM SIGSTKFLT SIGCHLD SIGCONT SIGSTOP SIGTSTP SIGTTIN SIGTTOU SIGURG SIGXCPU SIGXFSZ \
+        SIGVTALRM SIGPROF SIGWINCH SIGIO SIGPWR SIGSYS";
+    NAMES.split(' ').nth(usize::try_from(number).ok()?.checked_sub(1)?)
 }
 
 #[cfg(test)]

@@ -22,6 +22,7 @@ use rustls::{
 use super::{Error, error::OldVersion, signature::ALGORITHMS};
 
 /// Returns the certificate authorities that this machine trusts.
+#[cfg(target_os = "linux")]
 pub(super) fn system_roots() -> RootCertStore {
     let found = rustls_native_certs::load_native_certs();
     for error in &found.errors {
@@ -30,6 +31,12 @@ pub(super) fn system_roots() -> RootCertStore {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(found.certs);
     roots
+}
+
+/// Only nodes connect to registries. Reading the keychain of macOS would need Apple's SDK to link.
+#[cfg(not(target_os = "linux"))]
+pub(super) fn system_roots() -> RootCertStore {
+    RootCertStore::empty()
 }
 
 /// Returns the settings for one host. `directories` have its certificates by Docker's rules: `*.crt`

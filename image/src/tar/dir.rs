@@ -5,18 +5,22 @@ use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 
 use nix::errno::Errno;
+#[cfg(target_os = "linux")]
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
 
 /// Opens `path` as a process whose root directory is `root` would.
+#[cfg(target_os = "linux")]
 pub(crate) fn open_in(root: &impl AsFd, path: &[u8], flags: OFlag) -> io::Result<File> {
     open(root, path, flags, ResolveFlag::RESOLVE_IN_ROOT | ResolveFlag::RESOLVE_NO_MAGICLINKS)
 }
 
 /// Opens `path` below `root`, and refuses symbolic links with ELOOP.
+#[cfg(target_os = "linux")]
 pub(crate) fn open_plain(root: &impl AsFd, path: &[u8], flags: OFlag) -> io::Result<File> {
     open(root, path, flags, ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_SYMLINKS)
 }
 
+#[cfg(target_os = "linux")]
 fn open(root: &impl AsFd, path: &[u8], flags: OFlag, resolve: ResolveFlag) -> io::Result<File> {
     let path = if path.is_empty() { b"." } else { path };
     loop {

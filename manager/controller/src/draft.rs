@@ -57,7 +57,7 @@ impl Draft {
             return;
         }
         let commands = vec![command.clone()];
-        let proposal = Proposal { request: None, now: self.now, commands };
+        let proposal = Proposal { request: None, now: self.now, commands, note: None };
         let outcome = self.state.apply(self.state.revision(), &proposal);
         if outcome.into_result().is_ok() {
             self.commands.push(command);

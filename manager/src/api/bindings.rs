@@ -88,7 +88,7 @@ impl BindingService for Api {
             commands.push(Command::BindVolume { name: name.clone(), node: node.id, mark, markers });
             Ok((commands, v1::BindVolumeResponse { notices }))
         };
-        let answer = self.manager()?.core.decide_all(named(&request)?, choice).await?;
+        let answer = self.manager()?.decide_all(named(&request)?, choice).await?;
         Ok(Response::new(answer.unwrap_or_default()))
     }
 
@@ -116,7 +116,7 @@ impl BindingService for Api {
             commands.push(Command::UnbindVolume { name: name.clone(), forget });
             Ok((commands, v1::ForgetVolumeResponse { notices }))
         };
-        let answer = self.manager()?.core.decide_all(named(&request)?, choice).await?;
+        let answer = self.manager()?.decide_all(named(&request)?, choice).await?;
         Ok(Response::new(answer.unwrap_or_default()))
     }
 
@@ -134,7 +134,7 @@ impl BindingService for Api {
                 volumes::copies(state, name).into_iter().filter(|it| *it == node).collect();
             Ok((vec![Command::UnbindVolume { name: name.clone(), forget }], ()))
         };
-        self.manager()?.core.decide_all(None, choice).await?;
+        self.manager()?.decide_all(None, choice).await?;
         Ok(Response::new(v1::ReleaseVolumeResponse {}))
     }
 }

@@ -40,6 +40,7 @@ impl FlowService for Api {
         let (answers, state) =
             (manager.core.ask_nodes(PATIENCE, |_| true, call).await, manager.view());
         let (mut flows, mut notices) = (Vec::new(), BTreeMap::new());
+        let mut is_shortened = false;
         if !answers.missing.is_empty() {
             notices.insert(
                 "does not answer, or runs a release before 0.4.0; its flows are missing".to_owned(),
@@ -51,6 +52,16 @@ impl FlowService for Api {
             for notice in answer.notices {
                 notices.entry(notice).or_default().insert(node.description.hostname.clone());
             }
+        }
+        if let Some(grant) = manager.grant() {
+            let sees = |stack: &str| grant.allows(weft_model::team::Right::Read, Some(stack));
+            flows.retain(|it| sees(&it.source_stack) || sees(&it.destination_stack));
+            let own = flows.len();
+            flows.retain(|it| {
+                sees(&it.source_stack)
+                    && (it.kind() != FlowKind::Member || sees(&it.destination_stack))
+            });
+            is_shortened = flows.len() < own;
         }
         let mut names = state
             .services()
@@ -70,6 +81,10 @@ impl FlowService for Api {
         let notices = notices
             .iter()
             .map(|(text, nodes)| format!("node {} {text}", short_list(nodes)))
+            .chain(
+                is_shortened
+                    .then(|| "flows from or to other stacks are not shown to this user".to_owned()),
+            )
             .collect();
         Ok(Response::new(v1::ListFlowsResponse { flows, notices }))
     }

@@ -88,7 +88,7 @@ async fn in_cluster(
         let request = v1::ResolveImageRequest { image: image.to_owned(), credentials: None };
         async move { client.resolve_local(request).await }
     };
-    let mut found = ask_nodes(manager, |_| true, lookup).await;
+    let mut found = ask_nodes(manager, |_| manager.grant().is_none(), lookup).await;
     let earlier = of_service(&state, image);
     let exists = !found.is_empty() || earlier.is_some();
     // A registry's earlier answer outweighs a tag that was pulled at an unknown time, and the word
@@ -113,7 +113,11 @@ async fn in_cluster(
 
 /// Returns the pin of the most recently changed service with this image.
 fn of_service(state: &State, image: &str) -> Option<(v1::ImagePin, String)> {
-    let pinned = |spec: &ContainerSpec| spec.image == image && spec.image_pin.is_some();
+    let pinned = |spec: &ContainerSpec| {
+        spec.image == image
+            && spec.image_pin.is_some()
+            && (state.grant().is_some() || !spec.is_confined())
+    };
     let services = state.services().filter(|service| pinned(&service.spec.container));
     let spec = &services.max_by_key(|service| service.meta.updated)?.spec;
     Some((pin::pin(&spec.container)?, format!("service {}", spec.name)))

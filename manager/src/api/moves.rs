@@ -55,7 +55,7 @@ impl VolumeMoveService for Api {
             })
         };
         let name = named(&request)?;
-        let decided = manager.core.decide_all(name.clone(), choice).await?;
+        let decided = manager.decide_all(name.clone(), choice).await?;
         let state = manager.view();
         let first =
             || Some(Wish::UnderWay(state.repeated(&name?)?.into_result().ok()?.id.parse().ok()?));
@@ -97,9 +97,7 @@ impl VolumeMoveService for Api {
                 v1::CancelMoveResponse { notices },
             ))
         };
-        Ok(Response::new(
-            manager.core.decide_all(named(request)?, choice).await?.unwrap_or_default(),
-        ))
+        Ok(Response::new(manager.decide_all(named(request)?, choice).await?.unwrap_or_default()))
     }
 
     async fn list(&self, request: Request<v1::ListMovesRequest>) -> Answer<v1::ListMovesResponse> {
@@ -138,7 +136,7 @@ impl VolumeMoveService for Api {
         let (tasks, drained) = (show::names(left()), node.spec.availability == Availability::Drain);
         let spec = NodeSpec { availability: Availability::Drain, ..node.spec.clone() };
         let commands = vec![Command::UpdateNode { id: node.id, expect: None, spec }];
-        let after = state.attempt(&Proposal { request: None, now, commands });
+        let after = state.attempt(&Proposal { request: None, now, commands, note: None });
         let notices =
             after.map(|(after, _)| forecast::evictions(&after, &node)).unwrap_or_default();
         let staying = volumes::unbound_data(&state, &node);
@@ -161,7 +159,7 @@ impl VolumeMoveService for Api {
             let found = report.id.parse().ok().and_then(|id| state.volume_move(id));
             Ok((found.map(|found| news(found, caller, report)).unwrap_or_default(), ()))
         };
-        self.manager()?.core.decide_all(None, choice).await?;
+        self.manager()?.decide_all(None, choice).await?;
         Ok(Response::new(v1::ReportMoveResponse {}))
     }
 }

@@ -51,7 +51,7 @@ impl NetworkService for Api {
                 let choice = |state: &State, ids: &mut dyn IdSource| {
                     Ok((create_ingress(state, &spec, ids, &allocated)?, ()))
                 };
-                manager.core.decide_all(name, choice).await?;
+                manager.decide_all(name, choice).await?;
                 Ok((spec.name, manager.view()))
             }
         };
@@ -105,7 +105,7 @@ impl NetworkService for Api {
             unused.map(|network| Command::RemoveNetwork { id: network.id }).collect()
         };
         let name = named(request.get_ref())?;
-        let (outcome, before) = manager.core.decide_each(name, unused).await?;
+        let (outcome, before) = manager.decide_each(name, unused).await?;
         let removed = pruned(outcome)?.into_iter().map(|id| name_of(&before, id)).collect();
         Ok(Response::new(PruneNetworksResponse { removed }))
     }
@@ -141,7 +141,8 @@ fn create_ingress(
         return Ok(vec![create(state, spec, ids, allocated)?]);
     };
     let commands = vec![Command::RemoveNetwork { id }];
-    let mut proposal = weft_model::Proposal { request: None, now: state.now(), commands };
+    let mut proposal =
+        weft_model::Proposal { request: None, now: state.now(), commands, note: None };
     let (without, _) = state.attempt(&proposal).map_err(|error| refused(&error))?;
     proposal.commands.push(create(&without, spec, ids, allocated)?);
     Ok(proposal.commands)

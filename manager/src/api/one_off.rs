@@ -31,7 +31,7 @@ pub(super) async fn run(
         let serving = service.previous.as_ref().filter(|_| hold::is_held(state, &service));
         let of = serving.unwrap_or(&service.spec);
         let name = format!("{:.45}-run-{}", of.name, id.short());
-        let spec = ServiceSpec {
+        let mut spec = ServiceSpec {
             labels: of_stack(&of.labels),
             registry_auth: of.registry_auth.clone(),
             mode: Mode::ReplicatedJob { completions: 1, max_concurrent: 0 },
@@ -49,6 +49,7 @@ pub(super) async fn run(
             rules: of.rules.clone(),
             ..ServiceSpec::replicated(&name, 1, container_of(&service, &of.container, request)?)
         };
+        state.confine(&mut spec);
         Ok(Command::CreateService { id, spec: Arc::new(spec), vips: BTreeMap::new() })
     };
     let (id, state) = api.manager()?.decide(named(request)?, choice).await?;
@@ -98,5 +99,8 @@ fn container_of(
 
 /// Other labels could make a proxy send requests to the command.
 fn of_stack(labels: &BTreeMap<String, String>) -> BTreeMap<String, String> {
-    BTreeMap::from_iter(labels.clone().remove_entry(stack::NAMESPACE))
+    [stack::NAMESPACE, weft_model::team::CONFINED]
+        .iter()
+        .filter_map(|key| labels.clone().remove_entry(*key))
+        .collect()
 }

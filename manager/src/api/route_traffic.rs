@@ -42,6 +42,9 @@ pub(super) async fn logs(
     for name in &mut request.routes {
         *name = state.route(name).map_err(|error| refused(&error))?.1.to_string();
     }
+    if manager.grant().is_some() && request.routes.is_empty() {
+        request.routes = state.routes().map(|(_, it)| it.to_string()).collect();
+    }
     request.tail = if request.tail == 0 { TAIL_MAX } else { request.tail.min(TAIL_MAX) };
     let mut after = std::mem::take(&mut request.after);
     let call = |node: &Node, channel| {

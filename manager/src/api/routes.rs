@@ -40,7 +40,7 @@ impl RouteService for Api {
             Ok((commands, (certificates::terms(state), firewalls(state))))
         };
         let (terms, firewalls) =
-            manager.core.decide_all(named(&request)?, choice).await?.unwrap_or_default();
+            manager.decide_all(named(&request)?, choice).await?.unwrap_or_default();
         let state = manager.view();
         let (owner, route) = find(&state, &spec.name)?;
         let mut service = services::changed(&state, &owner.id.to_string())?;

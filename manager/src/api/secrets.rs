@@ -105,7 +105,7 @@ impl SecretService for Api {
             let unused = state.secrets(kind).filter(|it| !specs().any(|spec| it.is_used_by(spec)));
             unused.map(|secret| Command::RemoveSecret { id: secret.id }).collect()
         };
-        let (outcome, before) = self.manager()?.core.decide_each(name, unused).await?;
+        let (outcome, before) = self.manager()?.decide_each(name, unused).await?;
         let name_of = |id: String| {
             let found = id.parse().ok().and_then(|id| before.secret(id));
             found.map_or(id, |secret| secret.spec.name.clone())

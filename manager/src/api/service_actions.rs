@@ -60,7 +60,7 @@ pub(super) async fn rebalance(
     };
     let answer = match request.plan {
         true => Some(choice(&*manager.current().await?)?.1),
-        false => manager.core.decide_all(named(request)?, |state, _| choice(state)).await?,
+        false => manager.decide_all(named(request)?, |state, _| choice(state)).await?,
     };
     let state = manager.view();
     let service = resolve::service(&state, &request.service)?;

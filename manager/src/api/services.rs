@@ -108,7 +108,7 @@ impl ServiceService for Api {
         let (id, state) = if request.pause_after == 0 {
             manager.decide(name, choice).await?
         } else {
-            manager.core.decide_all(name, with_pause).await?;
+            manager.decide_all(name, with_pause).await?;
             (request.service.clone(), manager.view())
         };
         Ok(Response::new(UpdateServiceResponse { service: Some(changed(&state, &id)?) }))
@@ -139,7 +139,9 @@ impl ServiceService for Api {
                 hinted(Code::FailedPrecondition, message, Some("it has not been updated yet"))
             })?;
             let version = Some(service.meta.version);
-            update(state, &service, previous.clone(), version, UpdateKind::Rollback)
+            let mut previous = previous.clone();
+            state.confine(&mut previous);
+            update(state, &service, previous, version, UpdateKind::Rollback)
         };
         let (id, state) = manager.decide(name, choice).await?;
         Ok(Response::new(RollbackServiceResponse { service: Some(changed(&state, &id)?) }))
@@ -285,6 +287,7 @@ fn parse_spec(state: &State, wire: &v1::ServiceSpec) -> Result<ServiceSpec, Stat
         SpecError::Name(status) => status,
     })?;
     spec.container.secrets = secrets::uses(state, wire)?;
+    state.confine(&mut spec);
     refuse_duplicate_networks(state, &spec).map_err(|error| invalid(&error))?;
     spec.check().and_then(|()| templates::check(&spec)).map_err(|error| invalid(&error))?;
     // A setting without effect is no reason to refuse a service during an upgrade.

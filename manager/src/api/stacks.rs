@@ -42,7 +42,13 @@ impl StackService for Api {
                 let (manager, request) = (own.clone(), Arc::clone(&shared));
                 async move { decide(&manager, &request, &allocated).await }
             };
-            with_allocations(&manager, deploy::valid_networks(&request), deploy).await?
+            // No plugin is called for a user.
+            let networks = if manager.grant().is_none() {
+                deploy::valid_networks(&request)
+            } else {
+                Vec::new()
+            };
+            with_allocations(&manager, networks, deploy).await?
         };
         let (state, mut changes) = answer.unwrap_or_default();
         if request.plan {
@@ -70,7 +76,7 @@ impl StackService for Api {
             let answer = draft.roll_back(&request, ids)?;
             Ok((if request.plan { Vec::new() } else { draft.commands }, answer))
         };
-        let answer = self.manager()?.core.decide_all(named(&request)?, choice).await?;
+        let answer = self.manager()?.decide_all(named(&request)?, choice).await?;
         Ok(Response::new(answer.unwrap_or_default()))
     }
 
@@ -92,7 +98,7 @@ impl StackService for Api {
             }
             Ok((draft.commands, answer(&draft.state, draft.changes)))
         };
-        Ok(Response::new(match manager.core.decide_all(named(&request)?, choice).await? {
+        Ok(Response::new(match manager.decide_all(named(&request)?, choice).await? {
             Some(first) => first,
             None => answer(&*manager.current().await?, Vec::new()),
         }))
@@ -112,7 +118,7 @@ async fn decide(
         let commands = if request.plan { Vec::new() } else { draft.commands };
         Ok((commands, (draft.state, draft.changes)))
     };
-    manager.core.decide_all(named(request)?, choice).await
+    manager.decide_all(named(request)?, choice).await
 }
 
 /// A copy of the state with the changes decided so far.
@@ -135,7 +141,8 @@ impl Draft {
 
     /// Returns the ID of the changed object.
     fn apply_silently(&mut self, command: Command) -> Result<String, Status> {
-        let proposal = Proposal { request: None, now: self.state.now(), commands: vec![command] };
+        let proposal =
+            Proposal { request: None, now: self.state.now(), commands: vec![command], note: None };
         let (state, applied) = self.state.attempt(&proposal).map_err(|error| refused(&error))?;
         self.state = state;
         self.commands.extend(proposal.commands);

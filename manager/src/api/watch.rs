@@ -136,7 +136,7 @@ impl OpenWatch {
     /// Queues all objects, followed by a bookmark. A client that is interrupted before the bookmark
     /// must start again.
     fn list(&mut self) {
-        let state = self.manager.core.history.newest();
+        let state = self.manager.seen(self.manager.core.history.newest());
         let wanted = self.filter.events(&State::default(), &state).into_iter();
         let queued = |event| Queued::Change { event, state: Arc::clone(&state), revision: 0 };
         self.ready = wanted.map(queued).collect();
@@ -207,12 +207,14 @@ impl OpenWatch {
     /// Queues the events of a step. Only the last message has the step's revision, so that a client
     /// that is interrupted earlier gets the whole step again.
     fn take(&mut self, step: &Step) {
-        let wanted = self.filter.events(&step.before, &step.after);
+        let [before, after] =
+            [&step.before, &step.after].map(|it| self.manager.seen(Arc::clone(it)));
+        let wanted = self.filter.events(&before, &after);
         let last = wanted.len().saturating_sub(1);
         for (index, event) in wanted.into_iter().enumerate() {
             let revision = if index == last { step.revision } else { self.seen };
             // The objects that a removed one refers to may have been removed as well.
-            let state = if event.0 == WatchKind::Removed { &step.before } else { &step.after };
+            let state = if event.0 == WatchKind::Removed { &before } else { &after };
             let state = Arc::clone(state);
             self.ready.push_back(Queued::Change { event, state, revision });
         }

@@ -323,7 +323,7 @@ fn usages(role: Role) -> Vec<ExtendedKeyUsagePurpose> {
         Role::Manager | Role::Worker => {
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth]
         }
-        Role::Client | Role::Reader => vec![ExtendedKeyUsagePurpose::ClientAuth],
+        Role::Client | Role::Reader | Role::User => vec![ExtendedKeyUsagePurpose::ClientAuth],
     }
 }
 

@@ -197,7 +197,7 @@ impl<L: StateStore> Session<'_, L> {
     /// The session reads no heartbeats during a write, so that time does not count against the node.
     async fn write(&self, commands: Vec<Command>) -> Result<(), SessionEnd> {
         let SessionHandler { state_store, clock, timings, .. } = self.handler;
-        let proposal = Proposal { request: None, now: clock.now(), commands };
+        let proposal = Proposal { request: None, now: clock.now(), commands, note: None };
         let mut written = pin!(async {
             let until = Instant::now() + timings.heartbeat;
             loop {

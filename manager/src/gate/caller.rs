@@ -1,11 +1,16 @@
 //! Authentication: what a connection proves, and who the caller is according to the state.
 
-use std::net::IpAddr;
+use std::{net::IpAddr, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 use tonic::{Code, Status};
 use weft_identity::{ConnectionInfo, Peer, UnixConnected};
-use weft_model::{NodeId, State, Time, object::ClientCertificate, spec::Role};
+use weft_model::{
+    NodeId, State, Time,
+    object::ClientCertificate,
+    spec::Role,
+    team::{Grant, User},
+};
 use weft_proto::convert::{
     details::with_reason,
     reason::Reason,
@@ -54,6 +59,8 @@ pub enum Holder {
     Client,
     /// A read-only API client.
     Reader,
+    /// The name in the certificate is the ID of a user.
+    User,
 }
 
 /// Origin of a call; handlers find it in the request's extensions.
@@ -68,6 +75,9 @@ pub struct Origin {
     /// Whether that manager cannot reach the leader, so that this one must forward the call.
     #[serde(default)]
     pub detour: bool,
+    /// Whether the caller has a grant, according to the manager that forwards the call to a node.
+    #[serde(default)]
+    pub limited: bool,
 }
 
 /// The caller, according to the state.
@@ -85,6 +95,7 @@ pub enum Caller {
     Client(String),
     /// A client with read-only access.
     Reader(String),
+    User(Arc<User>),
     Anonymous,
 }
 
@@ -94,6 +105,10 @@ pub enum Denied {
     NoCertificate,
     #[error("the certificate belongs to another cluster")]
     OtherCluster,
+    #[error("the user of this certificate was removed")]
+    NoUser,
+    #[error("a {caller} may not call {method} over the network")]
+    OnlyLocal { caller: &'static str, method: &'static str },
     #[error("node {node} is not a member of this cluster")]
     NotMember {
         /// Node ID, as in the certificate.
@@ -121,7 +136,7 @@ pub enum Denied {
 
 impl Holder {
     fn is_client(self) -> bool {
-        matches!(self, Self::Client | Self::Reader)
+        matches!(self, Self::Client | Self::Reader | Self::User)
     }
 
     fn of(role: weft_identity::Role) -> Self {
@@ -130,6 +145,7 @@ impl Holder {
             weft_identity::Role::Worker => Self::Worker,
             weft_identity::Role::Client => Self::Client,
             weft_identity::Role::Reader => Self::Reader,
+            weft_identity::Role::User => Self::User,
         }
     }
 }
@@ -143,15 +159,22 @@ impl Caller {
             Self::Worker(_) => "worker",
             Self::Removed(_) => "removed node",
             Self::Client(_) => "client",
+            Self::User(_) => "user",
             Self::Reader(_) => "read-only client",
             Self::Anonymous => "caller without a certificate",
         }
     }
 
+    pub fn grant(&self) -> Option<&Arc<Grant>> {
+        if let Self::User(user) = self { user.grant.as_ref() } else { None }
+    }
+
     pub fn node(&self) -> Option<NodeId> {
         match self {
             Self::Manager(node) | Self::Worker(node) | Self::Removed(node) => Some(*node),
-            Self::Local | Self::Client(_) | Self::Reader(_) | Self::Anonymous => None,
+            Self::Local | Self::Client(_) | Self::User(_) | Self::Reader(_) | Self::Anonymous => {
+                None
+            }
         }
     }
 }
@@ -230,6 +253,15 @@ pub(crate) fn judge(
         if cluster.is_some_and(|now| now.former_roots.iter().any(|former| former.id == *root)) {
             return Err(Denied::FormerRoot { holder, name: name.clone() });
         }
+        // Without a state, the call is on its way to the leader, or a manager has judged it.
+        if let Some(state) = state.filter(|_| holder == Holder::User) {
+            return state
+                .users()
+                .find(|it| it.id == *name)
+                .cloned()
+                .map(Caller::User)
+                .ok_or(Denied::NoUser);
+        }
         let noted = state.and_then(|state| state.client(serial));
         let is_recovered = state.is_some_and(|it| it.client(ClientCertificate::UNLISTED).is_some());
         if noted.is_none() && is_recovered {
@@ -290,7 +322,7 @@ fn certified_role(state: &State, id: NodeId, holder: Holder, issued: Time) -> Op
 fn role_of(holder: Holder) -> Role {
     match holder {
         Holder::Manager => Role::Manager,
-        Holder::Worker | Holder::Client | Holder::Reader => Role::Worker,
+        Holder::Worker | Holder::Client | Holder::Reader | Holder::User => Role::Worker,
     }
 }
 
@@ -302,14 +334,23 @@ impl From<Denied> for Status {
             Denied::NoCertificate => (Unauthenticated, Reason::NoCertificate),
             Denied::OtherCluster => (PermissionDenied, Reason::OtherCluster),
             Denied::NotManager { .. } => (FailedPrecondition, Reason::NotAManager),
-            Denied::Revoked { .. } | Denied::Unlisted { .. } => {
+            Denied::Revoked { .. } | Denied::Unlisted { .. } | Denied::NoUser => {
                 (PermissionDenied, Reason::CertificateRevoked)
             }
             Denied::FormerRoot { .. } => (PermissionDenied, Reason::FormerRoot),
-            Denied::NotAllowed { .. } => (PermissionDenied, Reason::NotAllowed),
+            Denied::NotAllowed { .. } | Denied::OnlyLocal { .. } => {
+                (PermissionDenied, Reason::NotAllowed)
+            }
         };
         let hint = match &denied {
             Denied::NoCertificate => "use the unix socket, or weft cluster client-cert NAME",
+            Denied::NoUser | Denied::FormerRoot { holder: Holder::User, .. } => {
+                "ask an administrator for a new invitation"
+            }
+            Denied::OnlyLocal { .. } => "run the command on that host, or connect with ssh://",
+            Denied::NotAllowed { caller: "user" | "read-only client", .. } => {
+                "ask an administrator"
+            }
             Denied::OtherCluster => "this address belongs to another cluster",
             Denied::NotManager { .. } => "it was demoted or removed; run the command on a manager",
             Denied::Revoked { name, .. } | Denied::Unlisted { name } => {

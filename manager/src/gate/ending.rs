@@ -20,8 +20,10 @@ use http::{HeaderMap, Response};
 use http_body::{Body as HttpBody, Frame};
 use tonic::{Status, body::Body};
 
-use super::{Credential, Rule, admit};
+use super::{Credential, Holder, Rule, admit, forward::leader};
 use crate::shared::Core;
+
+const LEADER_CHECK: std::time::Duration = std::time::Duration::from_millis(500);
 
 /// Resolves to the reason when a stream must end.
 pub(super) type EndSignal = Shared<BoxFuture<'static, Status>>;
@@ -35,14 +37,26 @@ pub(super) fn end_signal(
     let watched = async move {
         let cluster = core.cluster.to_string();
         let mut changes = core.restrictions.subscribe();
+        let (mut first, is_user) =
+            (None, matches!(credential, Credential::Certificate { holder: Holder::User, .. }));
         loop {
             // A state that lived across the wait would stay in memory, one for each stream.
-            if let Err(denied) = admit(rule, &credential, Some(&cluster), Some(&core.store.view()))
-            {
-                return denied.into();
+            match admit(rule, &credential, Some(&cluster), Some(&core.store.view())) {
+                Err(denied) => return denied.into(),
+                Ok(caller)
+                    if first.get_or_insert_with(|| caller.grant().cloned()).as_ref()
+                        != caller.grant() =>
+                {
+                    return Status::unavailable("the user's grant has changed");
+                }
+                Ok(_) => {}
             }
             tokio::select! {
                 () = core.closing.cancelled() => return stopped(),
+                // A manager that is cut off would miss the removal of the user.
+                () = tokio::time::sleep(LEADER_CHECK), if is_user => if let Err(status) = leader(&core).await {
+                    return status;
+                },
                 changed = changes.changed() => if changed.is_err() {
                     return stopped();
                 },

@@ -20,23 +20,28 @@ use weft_proto::convert::{
     details,
     environment::HideEnvironment,
     status::{self, RETRY, hinted, with_place},
+    team::Limited,
 };
 
 use super::{
-    CallTarget, Caller, Credential, Holder, KnownManagers, Origin, Rule, Shape, admit,
+    CallTarget, Caller, Credential, Holder, KnownManagers, Origin, Rule, Shape, Users, admit,
     caller::{Denied, judge},
     ending::{EndSignal, end_signal, ending_request, ending_response},
     forward::{
         Leader, forward, intermediary, leader, leadership_moving, parse_origin, take_origin,
         to_node,
     },
-    managers, relay, rule_of,
+    managers,
+    person::{self, ACTOR, Call},
+    relay, rule_of,
     rules::FOLLOW,
     unlisted,
 };
 use crate::{
+    audit::AuditLog,
     manager::{Manager, ManagerSlot},
     resolve,
+    shared::Actor,
 };
 
 /// Header that names the node for a call about one node's containers or networks.
@@ -73,12 +78,19 @@ pub struct AuthorizationLayer {
     cluster_facts: ClusterFactsSource,
     identity: Option<Identities>,
     managers: Option<watch::Receiver<KnownManagers>>,
+    audit: Option<Arc<AuditLog>>,
 }
 
 impl AuthorizationLayer {
     /// Creates a layer that looks up the manager in `slot` for each call.
     pub fn new(slot: ManagerSlot, cluster_facts: ClusterFactsSource) -> Self {
-        Self { slot, cluster_facts, identity: None, managers: None }
+        Self { slot, cluster_facts, identity: None, managers: None, audit: None }
+    }
+
+    #[must_use]
+    pub fn recording(mut self, audit: Arc<AuditLog>) -> Self {
+        self.audit = Some(audit);
+        self
     }
 
     /// Accepts the calls of managers to this node only from those in `managers`.
@@ -131,12 +143,20 @@ where
         let mut inner = std::mem::replace(&mut self.inner, next);
         let gate = self.gate.clone();
         Box::pin(async move {
-            match gate.authorize(request).await {
-                Ok(Authorized { request, ending }) => {
-                    Ok(with_some_reason(ending_response(inner.call(request).await?, ending)))
+            let mut call = None;
+            let response = match gate.authorize(request, &mut call).await {
+                Ok(Authorized { request, ending, actor }) => {
+                    ending_response(ACTOR.scope(actor, inner.call(request)).await?, ending)
                 }
-                Err(response) => Ok(with_some_reason(*response)),
+                Err(response) => *response,
+            };
+            if let Some(call) = call {
+                call.finish(
+                    response.headers(),
+                    gate.slot.load_full().map(|it| it.view()).as_deref(),
+                );
             }
+            Ok(with_some_reason(response))
         })
     }
 }
@@ -144,6 +164,7 @@ where
 struct Authorized {
     request: Request<Body>,
     ending: Option<EndSignal>,
+    actor: Option<Arc<Actor>>,
 }
 
 /// The sender of a request, not yet authorized.
@@ -157,6 +178,7 @@ impl AuthorizationLayer {
     async fn authorize(
         &self,
         mut request: Request<Body>,
+        call: &mut Option<Call>,
     ) -> Result<Authorized, Box<Response<Body>>> {
         let answer = |status: Status| Box::new(status.into_http());
         let Some(rule) = rule_of(request.uri().path()) else {
@@ -164,10 +186,33 @@ impl AuthorizationLayer {
         };
         let manager = self.slot.load_full();
         let manager = manager.as_deref();
-        let sender = sender_of(&mut request, manager).map_err(answer)?;
+        let mut sender = sender_of(&mut request, manager).map_err(answer)?;
+        let person = person::name(&sender.origin, manager.map(Manager::view).as_deref());
+        let is_user = matches!(
+            sender.origin.credential,
+            Credential::Certificate { holder: Holder::User, .. }
+        );
+        let is_on_task = is_user && matches!(rule.users, Users::OnTask(_));
+        let recorded = self
+            .audit
+            .clone()
+            .zip(person.clone())
+            .filter(|_| sender.forwarder.is_none() && !rule.only_looks());
+        let is_read = is_on_task || recorded.is_some() && (is_user || rule.is_recorded());
+        let subject = if is_read { person::subject(&mut request).await } else { String::new() };
+        *call = recorded.map(|(log, user)| Call { log, user, rule, subject: subject.clone() });
         let demotion = self.check_manager(rule, &sender, manager).await.map_err(answer)?;
         if let Some(manager) = manager {
             unlisted::record(manager, &sender.origin.credential).await;
+        }
+        if is_user && sender.forwarder.is_none() && rule.place != CallTarget::Leader {
+            let manager = manager.ok_or_else(|| answer(self.not_a_manager()))?;
+            // Without a leader, the state may lack the removal of the user.
+            leader(&manager.core).await.map_err(answer)?;
+            if let Some(grant) = self.by_state(rule, &sender, manager).map_err(answer)?.grant() {
+                person::check_task(rule, grant, &manager.view(), &subject).map_err(answer)?;
+                sender.origin.limited = true;
+            }
         }
         let caller = match (rule.place, manager) {
             (CallTarget::Leader, Some(manager)) => {
@@ -235,7 +280,13 @@ impl AuthorizationLayer {
             }
         };
         let (mut request, ending) = with_end_signal(rule, &sender, manager, demotion, request);
-        if matches!(caller, Caller::Reader(_)) {
+        if sender.origin.limited {
+            request.extensions_mut().insert(Limited);
+        }
+        let actor = person.map(|name| Arc::new(Actor { name, grant: caller.grant().cloned() }));
+        // These answers come from nodes, and not from the user's view of the state.
+        let is_from_node = rule.path.ends_with("/Logs") || rule.path.contains("TaskContainer");
+        if matches!(caller, Caller::Reader(_)) || caller.grant().is_some() && is_from_node {
             request.extensions_mut().insert(HideEnvironment);
         }
         // For the services of the worker, which do not know this crate's types.
@@ -244,7 +295,7 @@ impl AuthorizationLayer {
         }
         request.extensions_mut().insert(sender.origin);
         request.extensions_mut().insert(caller);
-        Ok(Authorized { request, ending })
+        Ok(Authorized { request, ending, actor })
     }
 
     /// Checks that a manager that calls this node still is one, and returns the signal for the end
@@ -479,7 +530,7 @@ fn sender_of(request: &mut Request<Body>, manager: Option<&Manager>) -> Result<S
     }
     let source = request.extensions().get::<ConnectionInfo>().map(|info| info.remote.ip());
     let asked = manager.map(Manager::node);
-    let origin = Origin { credential, source, asked, detour: false };
+    let origin = Origin { credential, source, asked, detour: false, limited: false };
     Ok(Sender { origin, forwarder: None })
 }
 

@@ -1,5 +1,7 @@
 //! The table of all methods: who may call them, and which node answers.
 
+use weft_model::team::Right::{self, Deploy, Exec, Read};
+
 use super::Caller;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,6 +41,8 @@ impl Callers {
             Caller::Worker(_) => Self::WORKER,
             Caller::Removed(_) => Self::REMOVED,
             Caller::Client(_) => Self::CLIENT,
+            Caller::User(user) if user.grant.is_none() => Self::CLIENT,
+            Caller::User(_) => return false,
             Caller::Reader(_) => Self::READER,
             Caller::Anonymous => Self::ANONYMOUS,
         };
@@ -78,9 +82,32 @@ pub struct Rule {
     /// Method that a worker calls on a manager for its own administrators; without one it refuses
     /// the call.
     pub from_worker: Option<&'static str>,
+    pub users: Users,
+}
+
+/// What a user with a grant needs for a method.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Users {
+    Closed,
+    /// This right on some stack. The handler sees only the user's view of the state.
+    With(Right),
+    /// This right on the task that the request names.
+    OnTask(Right),
 }
 
 impl Rule {
+    const fn open(mut self, users: Users) -> Self {
+        self.users = users;
+        self
+    }
+
+    pub fn admits(&self, caller: &Caller) -> bool {
+        match (caller.grant(), self.users) {
+            (Some(grant), With(right) | OnTask(right)) => grant.stacks(right).next().is_some(),
+            _ => self.callers.admit(caller),
+        }
+    }
+
     const fn for_workers(mut self, path: &'static str) -> Self {
         self.from_worker = Some(path);
         self
@@ -88,14 +115,15 @@ impl Rule {
 }
 
 const fn call(path: &'static str, callers: Callers, place: CallTarget) -> Rule {
-    Rule { path, callers, place, shape: Shape::Call, from_worker: None }
+    Rule { path, callers, place, shape: Shape::Call, from_worker: None, users: Users::Closed }
 }
 
 const fn stream(path: &'static str, callers: Callers, place: CallTarget) -> Rule {
-    Rule { path, callers, place, shape: Shape::Stream, from_worker: None }
+    Rule { path, callers, place, shape: Shape::Stream, from_worker: None, users: Users::Closed }
 }
 
 use CallTarget::{Leader, Manager, Named, Node};
+use Users::{OnTask, With};
 
 pub(super) const RAFT_CALL: &str = "/weft.v1.RaftService/Call";
 
@@ -109,7 +137,7 @@ pub const RULES: &[Rule] = &[
     call("/weft.v1.ClusterService/Init", Callers::LOCAL, Node),
     call("/weft.v1.ClusterService/Join", Callers::LOCAL, Node),
     call("/weft.v1.ClusterService/Leave", Callers::LOCAL, Node),
-    call("/weft.v1.ClusterService/Info", Callers::READ, Node),
+    call("/weft.v1.ClusterService/Info", Callers::READ, Node).open(With(Read)),
     call("/weft.v1.ClusterService/Inspect", Callers::READ, Leader)
         .for_workers("/weft.v1.DispatcherService/InspectCluster"),
     call("/weft.v1.ClusterService/Update", Callers::API, Leader),
@@ -123,8 +151,9 @@ pub const RULES: &[Rule] = &[
     call("/weft.v1.ClusterService/Reconnect", Callers::LOCAL, Node),
     call("/weft.v1.ClusterService/Unlock", Callers::LOCAL, Node),
     call("/weft.v1.ClusterService/UnlockKey", Callers::API, Leader),
-    call("/weft.v1.NodeService/List", Callers::READ, Leader),
+    call("/weft.v1.NodeService/List", Callers::READ, Leader).open(With(Read)),
     call("/weft.v1.NodeService/Get", Callers::READ, Leader)
+        .open(With(Read))
         .for_workers("/weft.v1.DispatcherService/GetNode"),
     call("/weft.v1.NodeService/Update", Callers::API, Leader),
     call("/weft.v1.NodeService/Remove", Callers::API, Leader),
@@ -132,16 +161,18 @@ pub const RULES: &[Rule] = &[
     call("/weft.v1.NodeService/Links", Callers::READ, Leader),
     call("/weft.v1.NetworkService/Create", Callers::API, Leader),
     call("/weft.v1.NetworkService/List", Callers::READ, Leader)
+        .open(With(Read))
         .for_workers("/weft.v1.DispatcherService/ListNetworks"),
     call("/weft.v1.NetworkService/Get", Callers::READ, Leader)
+        .open(With(Read))
         .for_workers("/weft.v1.DispatcherService/GetNetwork"),
     call("/weft.v1.NetworkService/Remove", Callers::API, Leader),
     call("/weft.v1.NetworkService/Prune", Callers::API, Leader),
-    call("/weft.v1.SecretService/Create", Callers::API, Leader),
-    call("/weft.v1.SecretService/List", Callers::READ, Leader),
-    call("/weft.v1.SecretService/Get", Callers::READ, Leader),
-    call("/weft.v1.SecretService/Update", Callers::API, Leader),
-    call("/weft.v1.SecretService/Remove", Callers::API, Leader),
+    call("/weft.v1.SecretService/Create", Callers::API, Leader).open(With(Deploy)),
+    call("/weft.v1.SecretService/List", Callers::READ, Leader).open(With(Read)),
+    call("/weft.v1.SecretService/Get", Callers::READ, Leader).open(With(Read)),
+    call("/weft.v1.SecretService/Update", Callers::API, Leader).open(With(Deploy)),
+    call("/weft.v1.SecretService/Remove", Callers::API, Leader).open(With(Deploy)),
     call("/weft.v1.SecretService/Prune", Callers::API, Leader),
     call("/weft.v1.PolicyService/Create", Callers::API, Leader),
     call("/weft.v1.PolicyService/List", Callers::READ, Leader),
@@ -152,12 +183,12 @@ pub const RULES: &[Rule] = &[
     call("/weft.v1.DeviceService/Update", Callers::API, Leader),
     call("/weft.v1.DeviceService/Remove", Callers::API, Leader),
     call("/weft.v1.DeviceGatewayService/Report", Callers::MANAGER, Node),
-    call("/weft.v1.RouteService/Create", Callers::API, Leader),
-    call("/weft.v1.RouteService/List", Callers::READ, Leader),
-    call("/weft.v1.RouteService/Get", Callers::READ, Leader),
-    call("/weft.v1.RouteService/Remove", Callers::API, Leader),
-    call("/weft.v1.RouteService/Logs", Callers::READ, Leader),
-    call("/weft.v1.RouteService/Check", Callers::API, Leader),
+    call("/weft.v1.RouteService/Create", Callers::API, Leader).open(With(Deploy)),
+    call("/weft.v1.RouteService/List", Callers::READ, Leader).open(With(Read)),
+    call("/weft.v1.RouteService/Get", Callers::READ, Leader).open(With(Read)),
+    call("/weft.v1.RouteService/Remove", Callers::API, Leader).open(With(Deploy)),
+    call("/weft.v1.RouteService/Logs", Callers::READ, Leader).open(With(Read)),
+    call("/weft.v1.RouteService/Check", Callers::API, Leader).open(With(Deploy)),
     call("/weft.v1.RouteService/Retry", Callers::API, Leader),
     call("/weft.v1.LocalFaultService/List", Callers::LOCAL, Node),
     call("/weft.v1.LocalFaultService/Remove", Callers::LOCAL, Node),
@@ -171,7 +202,7 @@ pub const RULES: &[Rule] = &[
     call("/weft.v1.FaultSyncService/Announce", Callers::MANAGER, Manager),
     call("/weft.v1.FaultSyncService/Store", Callers::MANAGER, Leader),
     call("/weft.v1.FaultSyncService/AwaitApplied", Callers::NODE, Leader),
-    call("/weft.v1.BindingService/List", Callers::READ, Leader),
+    call("/weft.v1.BindingService/List", Callers::READ, Leader).open(With(Read)),
     call("/weft.v1.BindingService/Locate", Callers::READ, Leader),
     call("/weft.v1.BindingService/Get", Callers::KNOWN, Leader)
         .for_workers("/weft.v1.BindingService/Get"),
@@ -187,27 +218,29 @@ pub const RULES: &[Rule] = &[
     // The node admits only the target of a move in its assignments.
     call("/weft.v1.VolumePeerService/Examine", Callers::NODE, Node),
     stream("/weft.v1.VolumePeerService/Pull", Callers::NODE, Node),
-    call("/weft.v1.ServiceService/Create", Callers::API, Leader),
-    call("/weft.v1.ServiceService/List", Callers::READ, Leader),
-    call("/weft.v1.ServiceService/Get", Callers::READ, Leader),
-    call("/weft.v1.ServiceService/Update", Callers::API, Leader),
-    call("/weft.v1.ServiceService/PlanUpdate", Callers::API, Leader),
-    call("/weft.v1.ServiceService/Rollback", Callers::API, Leader),
-    call("/weft.v1.ServiceService/Run", Callers::API, Leader),
-    call("/weft.v1.ServiceService/RunCommand", Callers::API, Leader),
-    call("/weft.v1.ServiceService/Rebalance", Callers::API, Leader),
-    call("/weft.v1.ServiceService/Remove", Callers::API, Leader),
-    stream("/weft.v1.ServiceService/Logs", Callers::READ, Leader),
-    call("/weft.v1.StackService/Deploy", Callers::API, Leader),
-    call("/weft.v1.StackService/History", Callers::READ, Leader),
-    call("/weft.v1.StackService/Rollback", Callers::API, Leader),
-    call("/weft.v1.StackService/Remove", Callers::API, Leader),
+    call("/weft.v1.ServiceService/Create", Callers::API, Leader).open(With(Deploy)),
+    call("/weft.v1.ServiceService/List", Callers::READ, Leader).open(With(Read)),
+    call("/weft.v1.ServiceService/Get", Callers::READ, Leader).open(With(Read)),
+    call("/weft.v1.ServiceService/Update", Callers::API, Leader).open(With(Deploy)),
+    call("/weft.v1.ServiceService/PlanUpdate", Callers::API, Leader).open(With(Deploy)),
+    call("/weft.v1.ServiceService/Rollback", Callers::API, Leader).open(With(Deploy)),
+    call("/weft.v1.ServiceService/Run", Callers::API, Leader).open(With(Deploy)),
+    call("/weft.v1.ServiceService/RunCommand", Callers::API, Leader).open(With(Deploy)),
+    call("/weft.v1.ServiceService/Rebalance", Callers::API, Leader).open(With(Deploy)),
+    call("/weft.v1.ServiceService/Remove", Callers::API, Leader).open(With(Deploy)),
+    stream("/weft.v1.ServiceService/Logs", Callers::READ, Leader).open(With(Read)),
+    call("/weft.v1.StackService/Deploy", Callers::API, Leader).open(With(Deploy)),
+    call("/weft.v1.StackService/History", Callers::READ, Leader).open(With(Read)),
+    call("/weft.v1.StackService/Rollback", Callers::API, Leader).open(With(Deploy)),
+    call("/weft.v1.StackService/Remove", Callers::API, Leader).open(With(Deploy)),
     call("/weft.v1.TaskService/List", Callers::READ, Leader)
+        .open(With(Read))
         .for_workers("/weft.v1.DispatcherService/ListTasks"),
     call("/weft.v1.TaskService/Get", Callers::READ, Leader)
+        .open(With(Read))
         .for_workers("/weft.v1.DispatcherService/GetTask"),
     // A follower may not have applied a change that the caller already knows of.
-    stream("/weft.v1.WatchService/Watch", Callers::READ, Leader),
+    stream("/weft.v1.WatchService/Watch", Callers::READ, Leader).open(With(Read)),
     call("/weft.v1.ContainerService/List", Callers::READ, Named),
     call("/weft.v1.ContainerService/Get", Callers::READ, Named),
     stream("/weft.v1.ContainerService/Logs", Callers::READ, Named),
@@ -220,14 +253,25 @@ pub const RULES: &[Rule] = &[
     call("/weft.v1.ContainerService/Remove", Callers::API, Named),
     // Long-running, but it returns only the exit code.
     call("/weft.v1.ContainerService/Wait", Callers::READ, Named),
-    stream("/weft.v1.ContainerService/Attach", Callers::API, Named),
+    stream("/weft.v1.ContainerService/Attach", Callers::API, Named).open(OnTask(Deploy)),
     call("/weft.v1.ContainerService/Prune", Callers::API, Named),
     call("/weft.v1.ContainerService/ConnectPair", Callers::API, Named),
-    call("/weft.v1.FlowService/List", Callers::READ, Manager),
+    call("/weft.v1.FlowService/List", Callers::READ, Manager).open(With(Read)),
     call("/weft.v1.TrafficService/Flows", Callers::MANAGER_OR_LOCAL, Node),
     stream("/weft.v1.TrafficService/Capture", Callers::API, Named),
+    call("/weft.v1.UserService/Add", Callers::API, Leader),
+    call("/weft.v1.UserService/Update", Callers::API, Leader),
+    call("/weft.v1.UserService/Remove", Callers::API, Leader),
+    call("/weft.v1.UserService/List", Callers::READ, Leader),
+    call("/weft.v1.UserService/Login", Callers::ALL, Leader).open(With(Read)),
+    call("/weft.v1.AlertService/Add", Callers::API, Leader),
+    call("/weft.v1.AlertService/Test", Callers::API, Leader),
+    call("/weft.v1.AlertService/Remove", Callers::API, Leader),
+    call("/weft.v1.AlertService/List", Callers::READ, Leader),
+    call("/weft.v1.AuditService/List", Callers::READ, Manager).open(With(Read)),
+    call("/weft.v1.AuditService/Read", Callers::MANAGER, Node),
     call("/weft.v1.TraceService/Trace", Callers::API, Named),
-    stream("/weft.v1.PortForwardService/Forward", Callers::API, Named),
+    stream("/weft.v1.PortForwardService/Forward", Callers::API, Named).open(OnTask(Exec)),
     call("/weft.v1.RuntimeService/Pause", Callers::API, Named),
     call("/weft.v1.RuntimeService/Unpause", Callers::API, Named),
     call("/weft.v1.RuntimeService/Rename", Callers::API, Named),
@@ -235,15 +279,15 @@ pub const RULES: &[Rule] = &[
     call("/weft.v1.RuntimeService/Top", Callers::API, Named),
     call("/weft.v1.RuntimeService/Stats", Callers::READ, Named),
     call("/weft.v1.RuntimeService/History", Callers::READ, Named),
-    call("/weft.v1.RuntimeService/StatPath", Callers::API, Named),
-    stream("/weft.v1.RuntimeService/CopyFrom", Callers::API, Named),
-    stream("/weft.v1.RuntimeService/CopyTo", Callers::API, Named),
+    call("/weft.v1.RuntimeService/StatPath", Callers::API, Named).open(OnTask(Exec)),
+    stream("/weft.v1.RuntimeService/CopyFrom", Callers::API, Named).open(OnTask(Exec)),
+    stream("/weft.v1.RuntimeService/CopyTo", Callers::API, Named).open(OnTask(Exec)),
     stream("/weft.v1.EventService/Events", Callers::READ, Named),
-    call("/weft.v1.TaskContainerService/Get", Callers::READ, Manager),
-    stream("/weft.v1.TaskContainerService/Logs", Callers::READ, Manager),
-    call("/weft.v1.TaskContainerService/Stop", Callers::API, Manager),
-    call("/weft.v1.TaskContainerService/Kill", Callers::API, Manager),
-    stream("/weft.v1.TaskContainerService/Exec", Callers::API, Manager),
+    call("/weft.v1.TaskContainerService/Get", Callers::READ, Manager).open(With(Read)),
+    stream("/weft.v1.TaskContainerService/Logs", Callers::READ, Manager).open(With(Read)),
+    call("/weft.v1.TaskContainerService/Stop", Callers::API, Manager).open(OnTask(Deploy)),
+    call("/weft.v1.TaskContainerService/Kill", Callers::API, Manager).open(OnTask(Deploy)),
+    stream("/weft.v1.TaskContainerService/Exec", Callers::API, Manager).open(OnTask(Exec)),
     call("/weft.v1.LocalNetworkService/Create", Callers::API, Named),
     call("/weft.v1.LocalNetworkService/List", Callers::READ, Named),
     call("/weft.v1.LocalNetworkService/Get", Callers::READ, Named),
@@ -259,12 +303,12 @@ pub const RULES: &[Rule] = &[
     call("/weft.v1.ImageService/Remove", Callers::API, Named),
     call("/weft.v1.ImageService/Prune", Callers::API, Named),
     stream("/weft.v1.ImageService/Load", Callers::API, Named),
-    call("/weft.v1.ImageService/Offer", Callers::API, Named),
-    stream("/weft.v1.ImageService/PutLayer", Callers::API, Named),
+    call("/weft.v1.ImageService/Offer", Callers::API, Named).open(With(Deploy)),
+    stream("/weft.v1.ImageService/PutLayer", Callers::API, Named).open(With(Deploy)),
     // The files of an image may contain secrets.
     stream("/weft.v1.ImageService/Save", Callers::API, Named),
     call("/weft.v1.ImageService/Login", Callers::API, Named),
-    call("/weft.v1.ServiceImageService/Resolve", Callers::API, Manager),
+    call("/weft.v1.ServiceImageService/Resolve", Callers::API, Manager).open(With(Deploy)),
     call("/weft.v1.ServiceImageService/ListVolumes", Callers::API, Manager),
     call("/weft.v1.ImageDirectoryService/Sources", Callers::NODE, Leader),
     call("/weft.v1.ImageDirectoryService/Search", Callers::NODE, Manager),

@@ -26,6 +26,15 @@ pub(super) async fn record(manager: &Manager, credential: &Credential) {
         Holder::Client => ClientRole::Admin,
         Holder::Reader => ClientRole::Read,
         Holder::Manager | Holder::Worker => return,
+        Holder::User => {
+            let (mut changes, is_known) =
+                (manager.store().watch(), || manager.view().users().any(|it| it.id == *name));
+            // The state of a follower is older than a certificate whose user it does not know yet.
+            let is_behind =
+                || !is_known() && !manager.is_leader() && manager.view().now() < *issued;
+            let caught_up = async { while is_behind() && changes.changed().await.is_ok() {} };
+            return drop(tokio::time::timeout(LAG, caught_up).await);
+        }
     };
     let mut changes = manager.store().watch();
     let is_listed = || manager.view().client(serial).is_some();

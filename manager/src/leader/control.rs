@@ -71,7 +71,7 @@ impl Planner {
 pub(super) async fn write(core: &Core, now: Time, commands: Vec<Command>) -> bool {
     let mut parts = vec![commands];
     while let Some(commands) = parts.pop() {
-        let proposal = Proposal { request: None, now, commands: commands.clone() };
+        let proposal = Proposal { request: None, now, commands: commands.clone(), note: None };
         match core.store.propose(proposal).await {
             Ok((_, outcome)) => {
                 // A refused command was overtaken by another change; the next run decides again.

@@ -47,7 +47,7 @@ async fn write(core: &Core, commands: Vec<Command>) {
             info!(node = %id.short(), state = state.word(), "node state changed");
         }
     }
-    let proposal = Proposal { request: None, now: core.clock.now(), commands };
+    let proposal = Proposal { request: None, now: core.clock.now(), commands, note: None };
     if let Err(error) = core.store.propose(proposal).await {
         warn!(%error, "failed to write the nodes' states");
         tokio::time::sleep(RETRY).await;

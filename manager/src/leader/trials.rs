@@ -59,7 +59,7 @@ async fn reject(core: &Core, judged: &Service, cause: &str) {
             (),
         ))
     };
-    if let Err(error) = core.decide_all(None, choice).await {
+    if let Err(error) = core.decide_all(None, None, choice).await {
         tracing::warn!(service = judged.spec.name, %error, "failed to take back a release");
     }
 }

@@ -10,6 +10,7 @@ use tonic::Status;
 use weft_manager_controller::ids::IdSource;
 use weft_model::{Command, Named, Proposal, State};
 
+use super::actor::Actor;
 use super::{
     Core,
     claims::{Claim, Resource},
@@ -22,11 +23,12 @@ impl Core {
     /// has changed and the write must be decided under the exclusive lock.
     pub(super) async fn decide_in_parallel(
         &self,
+        actor: Option<&Actor>,
         name: Option<Named>,
         choose: impl FnOnce(&State, &mut dyn IdSource) -> Result<Command, Status>,
     ) -> Result<Option<String>, Status> {
         let _shared = super::decide::in_turn(self.deciding.read()).await?;
-        let Some((proposal, _claim)) = self.claim(name, choose) else { return Ok(None) };
+        let Some((proposal, _claim)) = self.claim(actor, name, choose) else { return Ok(None) };
         match self.store.propose(proposal).await {
             Ok((_, outcome)) => Ok(outcome.into_result().ok().map(|applied| applied.id)),
             // The lease has expired, and a read barrier may renew it.
@@ -37,6 +39,7 @@ impl Core {
 
     fn claim(
         &self,
+        actor: Option<&Actor>,
         request: Option<Named>,
         choose: impl FnOnce(&State, &mut dyn IdSource) -> Result<Command, Status>,
     ) -> Option<(Proposal, Claim<'_>)> {
@@ -52,9 +55,13 @@ impl Core {
         claims.held.extend(&resources);
         drop(claims);
         let claim = Claim(&self.in_flight, resources);
-        let proposal = Proposal { request: None, now: self.clock.now(), commands: vec![command] };
+        let proposal =
+            Proposal { request: None, now: self.clock.now(), commands: vec![command], note: None };
         state.attempt(&proposal).ok()?;
-        Some((Proposal { request, ..proposal }, claim))
+        Some((
+            Proposal { request, note: Actor::note(actor, &state, &proposal.commands), ..proposal },
+            claim,
+        ))
     }
 }
 

@@ -10,6 +10,7 @@ use weft_model::{
 };
 use weft_proto::convert::status::{RETRY, hinted, invalid, refused};
 
+use super::actor::{Actor, choose_within};
 use super::{Core, read_failed, write_failed};
 
 /// Maximum number of attempts if another write took what was chosen.
@@ -29,19 +30,23 @@ impl Core {
 
     pub(crate) async fn decide(
         &self,
+        actor: Option<&Actor>,
         name: Option<Named>,
         choose: Choose<'_, Command>,
     ) -> Result<(String, Arc<State>), Status> {
-        if let Some(id) = self.decide_in_parallel(name.clone(), &mut *choose).await? {
+        if actor.is_none_or(|it| it.grant.is_none())
+            && let Some(id) = self.decide_in_parallel(actor, name.clone(), &mut *choose).await?
+        {
             return Ok((id, self.store.view()));
         }
-        self.decide_exclusively(name, &mut |state, ids| Ok(vec![choose(state, ids)?])).await
+        self.decide_exclusively(actor, name, &mut |state, ids| Ok(vec![choose(state, ids)?])).await
     }
 
     /// Lets `choose` decide on commands that are applied all or not at all, and on an answer.
     /// Returns no answer for a repeated request.
     pub(crate) async fn decide_all<T: Send>(
         &self,
+        actor: Option<&Actor>,
         name: Option<Named>,
         mut choose: impl FnMut(&State, &mut dyn IdSource) -> Result<(Vec<Command>, T), Status> + Send,
     ) -> Result<Option<T>, Status> {
@@ -54,29 +59,41 @@ impl Core {
             }
             Ok(commands)
         };
-        self.decide_exclusively(name, &mut transaction).await?;
+        self.decide_exclusively(actor, name, &mut transaction).await?;
         Ok(answer)
     }
 
     async fn decide_exclusively(
         &self,
-        name: Option<Named>,
+        actor: Option<&Actor>,
+        mut name: Option<Named>,
         choose: Choose<'_, Vec<Command>>,
     ) -> Result<(String, Arc<State>), Status> {
         let _deciding = in_turn(self.deciding.write()).await?;
         let mut last = None;
+        if let Some((actor, name)) = actor.zip(name.as_mut()) {
+            actor.bind(name);
+        }
         for _ in 0..CHOICES_MAX {
             let state = self.current().await?;
             if let Some(outcome) = name.as_ref().and_then(|name| state.repeated(name)) {
                 let applied = outcome.into_result().map_err(|error| refused(&error))?;
                 return Ok((applied.id, state));
             }
-            let commands = self.with_ids(|ids| choose(&state, ids))?;
+            let commands = self.with_ids(|ids| match actor.and_then(|it| it.grant.as_ref()) {
+                Some(grant) => choose_within(grant, &state, ids, choose),
+                None => choose(&state, ids),
+            })?;
             if commands.is_empty() {
                 return Ok((String::new(), state));
             }
             let now = self.clock.now();
-            let proposal = Proposal { request: name.clone(), now, commands };
+            let proposal = Proposal {
+                request: name.clone(),
+                now,
+                note: Actor::note(actor, &state, &commands),
+                commands,
+            };
             // Do not log what the state refuses already.
             state.attempt(&proposal).map_err(|error| refused(&error))?;
             match self.propose(proposal).await?.into_result() {
@@ -92,6 +109,7 @@ impl Core {
     /// outcome of each, and the state that they were based on.
     pub(crate) async fn decide_each(
         &self,
+        actor: Option<&Actor>,
         name: Option<Named>,
         choose: impl FnOnce(&State) -> Vec<Command>,
     ) -> Result<(Outcome, Arc<State>), Status> {
@@ -100,17 +118,25 @@ impl Core {
         if let Some(outcome) = name.as_ref().and_then(|name| state.repeated(name)) {
             return Ok((outcome, state));
         }
+        if actor.is_some_and(|it| it.grant.is_some()) {
+            return Err(Status::permission_denied("only an administrator may prune"));
+        }
         let commands = choose(&state);
         if commands.is_empty() {
             return Ok((Outcome::default(), state));
         }
-        let proposal = Proposal { request: name, now: self.clock.now(), commands };
+        let proposal = Proposal {
+            request: name,
+            now: self.clock.now(),
+            note: Actor::note(actor, &state, &commands),
+            commands,
+        };
         Ok((self.propose(proposal).await?, state))
     }
 
     /// Writes commands that need no decision and have no request ID.
     pub(crate) async fn write(&self, commands: Vec<Command>) -> Result<(), Status> {
-        let proposal = Proposal { request: None, now: self.clock.now(), commands };
+        let proposal = Proposal { request: None, now: self.clock.now(), commands, note: None };
         self.propose(proposal).await?.into_result().map(drop).map_err(|error| refused(&error))
     }
 

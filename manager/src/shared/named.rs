@@ -30,6 +30,12 @@ macro_rules! requests {
 }
 
 requests!(
+    AddAlertRequest,
+    AddUserRequest,
+    RemoveAlertRequest,
+    RemoveUserRequest,
+    UpdateUserRequest,
+    UserLoginRequest,
     AddDeviceRequest,
     AddFaultRequest,
     BindVolumeRequest,
@@ -80,7 +86,7 @@ pub(crate) fn named<R: Request>(request: &R) -> Result<Option<Named>, Status> {
     Ok(id.map(|id| Named { id, digest: Some(digest(R::KIND, &request.encode_to_vec())) }))
 }
 
-fn digest(kind: &str, bytes: &[u8]) -> Digest {
+pub(super) fn digest(kind: &str, bytes: &[u8]) -> Digest {
     let whole = Sha256::new().chain_update(kind).chain_update(b"\0").chain_update(bytes).finalize();
     let mut first = [0; 8];
     first.copy_from_slice(&whole[..8]);

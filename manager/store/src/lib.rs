@@ -113,7 +113,12 @@ impl Machine for weft_model::State {
             results: proposal.commands.iter().map(|_| Err(refused.clone())).collect(),
         })?;
         let now = proposal.now;
-        Ok(raise.map(|raise| weft_model::Proposal { request: None, now, commands: vec![raise] }))
+        Ok(raise.map(|raise| weft_model::Proposal {
+            request: None,
+            now,
+            commands: vec![raise],
+            note: None,
+        }))
     }
 
     fn is_workload(proposal: &weft_model::Proposal) -> bool {

@@ -65,7 +65,9 @@ impl PlainStore {
 
     fn write(&self, command: Command) {
         let commands = vec![command];
-        self.apply(&Proposal { request: None, now: Time(1), commands }).into_result().unwrap();
+        self.apply(&Proposal { request: None, now: Time(1), commands, note: None })
+            .into_result()
+            .unwrap();
     }
 
     fn apply(&self, proposal: &Proposal) -> Outcome {

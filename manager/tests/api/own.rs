@@ -56,7 +56,7 @@ impl Fixture {
 
     fn write(&mut self, command: Command) {
         let (index, now) = (self.state.revision() + 1, self.powered_off);
-        let proposal = Proposal { request: None, now, commands: vec![command] };
+        let proposal = Proposal { request: None, now, commands: vec![command], note: None };
         self.state.apply(index, &proposal).into_result().unwrap();
     }
 

@@ -474,7 +474,8 @@ impl Node {
 
     /// Writes a command to the store, past the API.
     pub async fn write(&self, command: Command) {
-        let proposal = Proposal { request: None, now: SystemClock.now(), commands: vec![command] };
+        let proposal =
+            Proposal { request: None, now: SystemClock.now(), commands: vec![command], note: None };
         self.manager().store().propose(proposal).await.unwrap().1.into_result().unwrap();
     }
 

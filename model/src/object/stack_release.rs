@@ -19,6 +19,9 @@ pub struct StackRelease {
     pub services: Vec<Arc<ServiceSpec>>,
     /// The versions of the networks, secrets and configs in use, by `KIND NAME`.
     pub objects: BTreeMap<String, u64>,
+    /// Empty if unknown.
+    #[serde(default)]
+    pub actor: String,
 }
 
 impl StackRelease {

@@ -37,6 +37,8 @@ pub enum RulePeer {
     Prefix(IpNet),
     /// All nodes of the cluster, with their published ports.
     Nodes,
+    /// A prefix of a confined task, which opens no node even if it is a single address.
+    Outside(IpNet),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -175,7 +177,8 @@ impl Rule {
     /// Returns whether queries for a name are forwarded. A rule for all addresses would be of
     /// little use without names.
     pub fn resolves(&self, name: &str) -> bool {
-        self.has_name(name) || matches!(self.peer, RulePeer::Prefix(net) if net.prefix_len() == 0)
+        self.has_name(name)
+            || matches!(self.peer, RulePeer::Prefix(net) | RulePeer::Outside(net) if net.prefix_len() == 0)
     }
 
     pub fn accepts(&self, client: &str, port: UsedPort) -> bool {
@@ -187,6 +190,7 @@ impl Rule {
         self.ports.allow(port)
             && match &self.peer {
                 RulePeer::Nodes => to.is_node,
+                RulePeer::Outside(net) => is_ordinary && net.contains(&to.address),
                 RulePeer::Prefix(net) => {
                     *net == to.address.into() || is_ordinary && net.contains(&to.address)
                 }
@@ -243,7 +247,7 @@ impl fmt::Display for Rule {
             RulePeer::Prefix(net) if net.prefix_len() == net.max_prefix_len() => {
                 net.addr().to_string()
             }
-            RulePeer::Prefix(net) => net.to_string(),
+            RulePeer::Prefix(net) | RulePeer::Outside(net) => net.to_string(),
         };
         let (protocol, first, last) = match self.ports {
             RulePorts::All => return f.write_str(&peer),
@@ -281,6 +285,17 @@ impl NetworkRules {
             egress: both(&self.egress, &other.egress),
             audit: self.audit || other.audit,
         }
+    }
+
+    /// Closes the nodes and the guarded addresses, whatever the list says.
+    pub(crate) fn confine(&mut self) {
+        let everything = || ["0.0.0.0/0", "::/0"].into_iter().flat_map(Rule::egress).collect();
+        self.egress.get_or_insert_with(everything).retain_mut(|rule| {
+            if let RulePeer::Prefix(net) = rule.peer {
+                rule.peer = RulePeer::Outside(net);
+            }
+            rule.peer != RulePeer::Nodes
+        });
     }
 
     /// `servers` are the container's own DNS servers, which the node asks on its behalf.

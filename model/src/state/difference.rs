@@ -65,6 +65,7 @@ impl State {
         let role = |node: Option<&Arc<Node>>| node.map(|node| node.spec.role);
         let lost = |node: &Pair<'_, Node>| node.old.is_some() && role(node.old) != role(node.new);
         !self.clients.ptr_eq(&next.clients)
+            || !self.users.ptr_eq(&next.users)
             || !self.removed.ptr_eq(&next.removed)
             || self.changed_nodes(next).iter().any(lost)
             || (self.cluster != next.cluster && settings(self) != settings(next))

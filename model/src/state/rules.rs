@@ -16,6 +16,14 @@ use crate::{
 impl State {
     /// Returns the rules that are enforced for a task.
     pub(crate) fn rules_of(&self, task: &Task) -> Option<Arc<NetworkRules>> {
+        let mut rules = self.listed_rules(task);
+        if task.container.is_confined() {
+            Arc::make_mut(rules.get_or_insert_default()).confine();
+        }
+        rules
+    }
+
+    fn listed_rules(&self, task: &Task) -> Option<Arc<NetworkRules>> {
         let Some(service) = self.service(task.service) else { return task.last_rules.clone() };
         let spec = Some(&service.spec).filter(|it| it.rules.is_enforced())?;
         // The program that an update has yet to replace may need what the new one does not.
@@ -53,7 +61,7 @@ impl State {
     /// Copies the rules of a service that is about to be removed to its tasks.
     pub(super) fn keep_rules(&mut self, service: ServiceId) {
         let kept = self.tasks_of(service).filter_map(|it| {
-            Some(Task { last_rules: Some(self.rules_of(it)?), ..Task::clone(it) })
+            Some(Task { last_rules: Some(self.listed_rules(it)?), ..Task::clone(it) })
         });
         for task in Vec::from_iter(kept) {
             self.tasks.insert_mut(task.id, Arc::new(task));

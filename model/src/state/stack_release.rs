@@ -73,6 +73,11 @@ impl State {
             failed: false,
             services,
             objects: self.stack_objects(stack),
+            actor: self
+                .note()
+                .filter(|_| time == self.now)
+                .map(|it| it.actor.clone())
+                .unwrap_or_default(),
         });
         self.stack_releases.insert_mut(stack.to_owned(), Arc::new(all));
         self.drop_unused_contents();

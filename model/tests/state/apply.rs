@@ -365,7 +365,7 @@ fn started() -> State {
 fn without_clock(state: &State, index: u64, now: Time) -> State {
     // A rejected proposal still advances the revision and the clock, because it is in the log.
     let mut same = state.clone();
-    let empty = Proposal { request: None, now, commands: Vec::new() };
+    let empty = Proposal { request: None, now, commands: Vec::new(), note: None };
     same.apply(index, &empty);
     same
 }
@@ -388,7 +388,7 @@ proptest! {
             if command.check().is_err() {
                 continue;
             }
-            let proposal = Proposal { request: None, now, commands: vec![command] };
+            let proposal = Proposal { request: None, now, commands: vec![command], note: None };
             let before = without_clock(&state, index, now);
             let outcome = state.apply(index, &proposal);
             if outcome.results.iter().all(Result::is_err) {
@@ -416,7 +416,7 @@ proptest! {
         let mut groups = weft_model::assignments::ServiceGroups::default();
         for (index, what) in tries.into_iter().enumerate() {
             let command = command(&state, what);
-            let proposal = Proposal { request: None, now: Time(1), commands: vec![command] };
+            let proposal = Proposal { request: None, now: Time(1), commands: vec![command], note: None };
             let before = state.clone();
             state.apply(index as u64 + 2, &proposal);
             groups.advance(&before, &state);
@@ -438,7 +438,7 @@ fn retry_gets_the_first_result() {
     let mut state = started();
     let request = RequestId::new("0123456789abcdef").map(Named::from);
     let command = Command::RotateToken { role: Role::Worker, secret: [7; 16] };
-    let proposal = Proposal { request, now: Time(2), commands: vec![command] };
+    let proposal = Proposal { request, now: Time(2), commands: vec![command], note: None };
     let first = state.apply(2, &proposal);
     let version = state.cluster().unwrap().meta.version;
     let again = state.apply(3, &proposal);
@@ -456,6 +456,7 @@ fn request_id_is_valid_for_one_request_only() {
         request,
         now: Time(2),
         commands: vec![Command::RotateToken { role: Role::Worker, secret: [n; 16] }],
+        note: None,
     };
     let first = state.apply(2, &rotate(named(Some(Digest(1))), 1));
     let again = state.apply(3, &rotate(named(Some(Digest(1))), 1));
@@ -517,6 +518,7 @@ fn stored_results_use_bounded_memory() {
             request: RequestId::new(&format!("request-{number:08}")).map(Named::from),
             now: Time(number * 1_000),
             commands: vec![Command::RotateToken { role: Role::Worker, secret: [1; 16] }],
+            note: None,
         };
         state.apply(number + 2, &proposal);
     }
@@ -591,7 +593,7 @@ fn demotion_must_keep_a_quorum() {
 #[test]
 fn managers_that_went_down_before_they_got_a_vote_can_be_demoted() {
     let mut state = started();
-    let proposal = |commands| Proposal { request: None, now: Time(2), commands };
+    let proposal = |commands| Proposal { request: None, now: Time(2), commands, note: None };
     let newest = |id| {
         let mut description = new_node(id, id + 1, Role::Manager).description;
         description.engine_version = weft_model::schema::VERSION.to_owned();

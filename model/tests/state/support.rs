@@ -11,7 +11,7 @@ use weft_model::{
 };
 
 pub fn proposal(now: Time, command: Command) -> Proposal {
-    Proposal { request: None, now, commands: vec![command] }
+    Proposal { request: None, now, commands: vec![command], note: None }
 }
 
 /// Applies a command as the next entry of the log, and checks the invariants.

@@ -32,7 +32,9 @@ pub(super) fn compile(host: &mut Objects, dataplane: &Dataplane) {
                     nodes.push(net);
                     outside.push(net);
                 }
-                RulePeer::Prefix(net) => outside.extend(without(net, &guarded_prefixes())),
+                RulePeer::Prefix(net) | RulePeer::Outside(net) => {
+                    outside.extend(without(net, &guarded_prefixes()))
+                }
                 RulePeer::Name(_) => {}
             }
         }

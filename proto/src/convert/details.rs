@@ -111,6 +111,7 @@ pub(super) fn with_rejection(status: Status, rejected: &Rejected) -> Status {
             (Reason::NoCluster, Vec::new())
         }
         Rejected::Forbidden { .. } => return with_default_reason(status),
+        Rejected::NotGranted { .. } => (Reason::NotAllowed, Vec::new()),
         Rejected::OtherRequest => (Reason::RequestIdReused, Vec::new()),
         Rejected::Token => (Reason::InvalidToken, Vec::new()),
     };

@@ -174,7 +174,9 @@ impl Environment for v1::WatchResponse {
                 | Object::Policy(_)
                 | Object::Device(_)
                 | Object::Binding(_)
-                | Object::VolumeMove(_),
+                | Object::VolumeMove(_)
+                | Object::User(_)
+                | Object::Alert(_),
             )
             | None => {}
         }

@@ -223,6 +223,7 @@ fn code_of(rejected: &Rejected) -> Code {
         | Rejected::Forbidden { .. } => Code::FailedPrecondition,
         Rejected::Exhausted { .. } => Code::ResourceExhausted,
         Rejected::Invalid(_) | Rejected::OtherRequest => Code::InvalidArgument,
+        Rejected::NotGranted { .. } => Code::PermissionDenied,
         Rejected::Token => Code::Unauthenticated,
     }
 }

@@ -24,7 +24,7 @@ pub fn write(directory: &Path) -> io::Result<()> {
         let mut proposals = Vec::new();
         for command in commands {
             let now = Time(1_000 + 1_000 * state.revision());
-            let proposal = Proposal { request: None, now, commands: vec![command] };
+            let proposal = Proposal { request: None, now, commands: vec![command], note: None };
             let outcome = state.apply(state.revision() + 1, &proposal);
             if let Err(refused) = outcome.into_result() {
                 eprintln!("{name}: {refused}");

@@ -69,6 +69,13 @@ impl Laptop {
         self.sh(&format!("strip -o bin/weft '{}'", program.display())).ok();
     }
 
+    /// Installs the Linux build of the client for macOS, with the program for the servers beside it.
+    pub fn runs_only_a_client(&self) {
+        self.sh(r#"mkdir dist; cd dist; mv ../bin/weft "weft-$(uname -m)"; sha256sum weft-* >SHA256SUMS"#).ok();
+        self.runs(&super::command::built("weft-remote"));
+        self.sh("mv bin/weft dist/client; ln -s ../dist/client bin/weft").ok();
+    }
+
     pub fn command(&self, script: &str) -> Command {
         let mut command = self.host.command(&["sh", "-ec", &format!("cd; {script}")]);
         let path = format!("{}/bin:/usr/sbin:/usr/bin:/sbin:/bin", self.home.display());

@@ -323,6 +323,7 @@ async fn open(
     seed: [u8; 32],
 ) -> Result<Manager, weft_manager::StartError> {
     let config = ManagerConfig {
+        audit: None,
         dir: "/nowhere".into(),
         node: member.node,
         number: member.number,
@@ -367,7 +368,7 @@ async fn create_cluster(site: &Site, manager: &Manager) -> Result<(), String> {
     for host in 2..=HOSTS {
         let secret = if role(host) == Role::Manager { manager_secret } else { worker };
         let commands = vec![Command::AddNode { node: new_node(host), secret }];
-        let proposal = Proposal { request: None, now: manager.view().now(), commands };
+        let proposal = Proposal { request: None, now: manager.view().now(), commands, note: None };
         let (_, outcome) =
             manager.store().propose(proposal).await.map_err(|error| error.to_string())?;
         outcome.into_result().map_err(|error| error.to_string())?;

@@ -120,7 +120,13 @@ async fn perform(manager: &Manager, api: &Api, call: Call) -> Reply {
 
 fn by_administrator<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
-    let origin = Origin { credential: Credential::Local, source: None, asked: None, detour: false };
+    let origin = Origin {
+        credential: Credential::Local,
+        source: None,
+        asked: None,
+        detour: false,
+        limited: false,
+    };
     request.extensions_mut().insert(origin);
     request
 }
@@ -131,7 +137,7 @@ async fn join(manager: &Manager, request: &str, node: NewNode, secret: [u8; 16])
     let now = manager.view().now();
     let commands = vec![Command::AddNode { node, secret }];
     let request = RequestId::new(request).map(|id| Named { id, digest: None });
-    let proposal = Proposal { request, now, commands };
+    let proposal = Proposal { request, now, commands, note: None };
     let written = manager.store().propose(proposal).await;
     let (_, outcome) = written.map_err(|error| Status::unavailable(error.to_string()))?;
     outcome.into_result().map_err(|error| refused(&error))?;

@@ -130,9 +130,11 @@ impl World {
 
     /// Applies a command as a leader does.
     fn apply(&mut self, command: Command) {
-        let proposal = Proposal { request: None, now: self.now, commands: vec![command] };
+        let proposal =
+            Proposal { request: None, now: self.now, commands: vec![command], note: None };
         if let Ok(Some(raise)) = self.state.raise_for(&proposal) {
-            let raise = Proposal { request: None, now: self.now, commands: vec![raise] };
+            let raise =
+                Proposal { request: None, now: self.now, commands: vec![raise], note: None };
             self.state.apply(self.state.revision() + 1, &raise);
         }
         if let Err(error) = self.state.apply(self.state.revision() + 1, &proposal).into_result() {

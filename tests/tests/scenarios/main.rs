@@ -91,6 +91,7 @@ mod start_errors;
 mod status;
 mod stopped_daemon;
 mod stored;
+mod team;
 mod tutorial;
 mod updates;
 mod upgrade;

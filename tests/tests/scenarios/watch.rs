@@ -11,7 +11,7 @@ use weft_proto::v1::{self, WatchKind, watch_response::Object};
 use weft_tests::{Lab, TIMEOUT, eventually, setting, soak};
 
 /// They work in this order, and may be refused in any other.
-const COMMANDS: [&str; 23] = [
+const COMMANDS: [&str; 25] = [
     "network create -d overlay --attachable net",
     "secret create key /etc/passwd",
     "config create conf /etc/passwd",
@@ -28,6 +28,8 @@ const COMMANDS: [&str; 23] = [
     "device add --network net --allow web --endpoint 10.99.0.1 phone",
     "run -d --rm --network net IMAGE sleep 2",
     "node promote n2",
+    "user add dev --read shop",
+    "alert add ops http://10.99.0.254:9/",
     "node update --availability pause n2",
     "secret update -d key /etc/group",
     "node demote n2",
@@ -36,7 +38,8 @@ const COMMANDS: [&str; 23] = [
     "service rm web all job",
     "network rm net",
 ];
-const KINDS: &str = "node network service task secret config route policy device binding move";
+const KINDS: &str =
+    "node network service task secret config route policy device binding move user alert";
 
 type Cache = BTreeMap<(&'static str, String), Object>;
 
@@ -50,6 +53,8 @@ fn key(object: &Object) -> (&'static str, String) {
         Object::Secret(it) => ("secret", it.id),
         Object::Config(it) => ("config", it.id),
         Object::Route(it) => ("route", it.spec.unwrap_or_default().name),
+        Object::User(it) => ("user", it.name),
+        Object::Alert(it) => ("alert", it.name),
         Object::Policy(it) => ("policy", it.name),
         Object::Device(it) => ("device", it.id),
         Object::Binding(it) => ("binding", it.name),
@@ -67,6 +72,7 @@ async fn listed(client: &Client) -> Result<Cache, tonic::Status> {
     list! {
         nodes Object::Node; networks Object::Network; services Object::Service; tasks Object::Task;
         routes Object::Route; policies Object::Policy; bindings Object::Binding; moves Object::VolumeMove;
+        users Object::User; alerts Object::Alert;
         devices |it| Object::Device(v1::Device { status: None, ..it });
     }
     for (kind, wrap) in [

@@ -29,10 +29,13 @@ function chart({ title, now, peak, values }, points) {
   const line = values.map((value, age) => `${width - age},${(99 - (95 * value) / top).toFixed(1)}`).join(" ");
   return html("section", {},
     html("header", {}, html("h2", {}, title), html("strong", {}, now)),
+    html("small", {}, values.length ? peak : ""),
     svg("svg", { viewBox: `0 0 ${width} 100`, preserveAspectRatio: "none", "aria-hidden": true },
+      svg("path", { class: "axes", d: `M0 0V99H${width}M0 4H${width}M${width / 2} 0V99` }),
       svg("polygon", { points: `${width},100 ${line} ${width + 1 - values.length},100` }),
       svg("polyline", { points: line })),
-    html("small", {}, values.length ? `Last ${minutes} minutes, peak ${peak}` : "Not measured"));
+    html("footer", {}, ...(values.length ? [`${minutes} min ago`, `${minutes / 2} min`, "now"] : ["Not measured"])
+      .map((label) => html("small", {}, label))));
 }
 
 function curve([left, right], bad) {

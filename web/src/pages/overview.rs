@@ -24,7 +24,13 @@ pub(super) fn findings(cluster: &Snapshot) -> Vec<Finding> {
         what: text(&it.text).to("links", "").bad_if(!it.has_detour),
         hint: it.hint.clone(),
     });
-    nodes.chain(paths).chain(faults).chain(services).collect()
+    let alerts = cluster
+        .overview
+        .problems
+        .iter()
+        .filter(|it| it.kind == "alert")
+        .map(|it| Finding::problem(&it.problem, "", ""));
+    nodes.chain(alerts).chain(paths).chain(faults).chain(services).collect()
 }
 
 pub(super) fn page(page: &mut Draft<'_>) {

@@ -48,6 +48,7 @@ pub(super) async fn page(page: &mut Draft<'_>, wanted: &str) -> Option<()> {
     services::updates(page, &members);
     page.charts(Query::of_services(services::tasks_of(cluster, &members))).await;
     services::table(page, members.clone()).await;
+    super::record::releases(page, name).await;
     services::related(page, &members);
     Some(())
 }

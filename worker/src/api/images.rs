@@ -248,7 +248,10 @@ impl ImageService for ImageApi {
         &self,
         request: Request<v1::OfferImageRequest>,
     ) -> Reply<v1::OfferImageResponse> {
-        let v1::OfferImageRequest { config, names, built } = request.into_inner();
+        let is_limited = request.extensions().get::<weft_proto::convert::team::Limited>().is_some();
+        let v1::OfferImageRequest { config, mut names, built } = request.into_inner();
+        // The services of others fall back to the tags of nodes.
+        names.retain(|_| !is_limited);
         let names = names.iter().map(|name| parse_tag(name)).collect::<Result<_, _>>()?;
         let id = Digest::of(&config);
         let missing = self.images().offer(config, names, built).await.map_err(image_status)?;

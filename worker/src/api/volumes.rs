@@ -283,6 +283,7 @@ pub(super) fn status(error: Error) -> Status {
             hinted(Code::FailedPrecondition, error.to_string(), Some(&hint))
         }
         Error::Mounted { .. }
+        | Error::Foreign
         | Error::Lost { .. }
         | Error::Outdated { .. }
         | Error::NotMounted { .. } => Status::failed_precondition(error.to_string()),

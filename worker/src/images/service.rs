@@ -63,7 +63,8 @@ impl Images {
         let _hold = self.store.hold(&layers);
         self.fetch_layers(&sources, id, layers, reporter).await?;
         // No tag: on this node it may belong to another image.
-        let name = sources.name.clone();
+        // Nor a user's digest, which nobody has compared with the image.
+        let name = sources.name.clone().filter(|_| !task.container.is_confined());
         let digest = name.as_ref().and_then(|name| name.digest).unwrap_or(id);
         let commit = move |store: &Store| {
             let image = NewImage { config: &config, manifest: None, names: name.as_slice() };

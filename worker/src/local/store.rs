@@ -174,7 +174,7 @@ fn decide(
     if commands.is_empty() {
         return Ok((Applied::default(), None));
     }
-    let entry = Proposal { request, now: time(SystemTime::now()), commands };
+    let entry = Proposal { request, now: time(SystemTime::now()), commands, note: None };
     let (next, applied) = state.attempt(&entry)?;
     *state = next;
     Ok((applied, Some(entry)))

@@ -104,6 +104,9 @@ fn plan(
         let role = match server.cluster() {
             Some(_) if !server.is_running() => "member".to_owned(),
             Some(_) if !is_promoted => role(server.info.is_manager).to_owned(),
+            None if rows.is_empty() && servers.iter().all(|it| it.cluster().is_none()) => {
+                "would become a manager of a new cluster".to_owned()
+            }
             _ => format!("would become a {}", role(is_promoted)),
         };
         rows.push(row(server, program, role));
@@ -221,7 +224,8 @@ async fn prove(
     all::<()>(problems.into_iter().map(Err), context)?;
     Ok(match (nodes.len(), untested) {
         (1, _) => "",
-        (_, true) => "No link has failed, but some could not be tested. ",
+        (count, _) if count > servers.len() => "No link has failed, but some could not be tested: those to the nodes that you have not named. ",
+(_, true) => "No link has failed, but some could not be tested: see weft node links. ",
         (_, false) => "All links work. ",
     }
     .to_owned())

@@ -75,14 +75,7 @@ impl Upgrade<'_> {
             let mut nodes = health::nodes(self.manager()?).await?;
             nodes.retain(|node| self.servers.iter().all(|it| it.info.node_id != node.id));
             nodes.sort_by_key(|node| node.number);
-            let known = contexts::logins()?;
-            let logins = nodes.iter().map(|node| {
-                known.get(&node.id).and_then(|text| text.parse().ok()).ok_or_else(|| {
-                    Error::refused(format!("node {}", node.hostname), "its login is not known")
-                        .or_hint("name the hosts once: weft cluster upgrade USER@HOST...")
-                })
-            });
-            let logins = all(logins, context)?;
+            let logins = super::logins_of(&nodes, "upgrade", context)?;
             self.open(&logins, context).await?;
         }
         Ok(())

@@ -28,6 +28,7 @@ const COLUMNS: Columns = Columns {
     shown: &[
         ("Release", "RELEASE"),
         ("Time", "TIME"),
+        ("User", "USER"),
         ("State", "STATE"),
         ("Changed", "CHANGED"),
         ("Images", "IMAGES"),
@@ -58,6 +59,7 @@ fn row(release: &v1::StackRelease, args: &StackListArgs) -> Row {
     let mut row = Row::new([
         ("Release", release.number.to_string()),
         ("Time", time::rfc3339(release.time.as_ref())),
+        ("User", release.user.clone()),
         ("State", release.state.clone()),
         ("Changed", joined(changed.collect())),
         ("Images", joined(release.images.values().cloned().collect())),
@@ -68,14 +70,9 @@ fn row(release: &v1::StackRelease, args: &StackListArgs) -> Row {
         None => image.clone(),
     };
     let images = release.changed.iter().filter_map(|name| release.images.get(name)).map(short);
-    let local = release
-        .time
-        .as_ref()
-        .and_then(time::timestamp)
-        .map(|it| it.to_zoned(jiff::tz::TimeZone::system()));
     row.table
         .extend((!args.list.no_trunc).then(|| ("Images".to_owned(), joined(images.collect()))));
-    row.table.extend(local.map(|it| ("Time".to_owned(), it.strftime("%F %T").to_string())));
+    row.table.insert("Time".to_owned(), time::local(release.time.as_ref()));
     row.table.extend(
         restores.map(|it| ("State".to_owned(), format!("{}, rollback to {it}", release.state))),
     );

@@ -66,7 +66,4 @@ impl Ulimit {
     }
 }
 
-/// Returns the name of a signal, such as `SIGTERM`.
-pub fn signal_name(number: i32) -> Option<&'static str> {
-    nix::sys::signal::Signal::try_from(number).ok().map(|signal| signal.as_str())
-}
+pub use weft_image::config::signal_name;

@@ -21,6 +21,12 @@ pub fn rfc3339(time: Option<&ProtoTimestamp>) -> String {
     time.and_then(timestamp).map_or_else(|| ZERO.to_owned(), |time| time.to_string())
 }
 
+/// Formats a time in the local zone, to the second; empty without one.
+pub fn local(time: Option<&ProtoTimestamp>) -> String {
+    let zoned = time.and_then(timestamp).map(|it| it.to_zoned(jiff::tz::TimeZone::system()));
+    zoned.map(|it| it.strftime("%F %T").to_string()).unwrap_or_default()
+}
+
 /// Converts a protobuf timestamp; `None` outside of the years 1 to 9999.
 pub fn timestamp(time: &ProtoTimestamp) -> Option<Timestamp> {
     Timestamp::new(time.seconds, time.nanos).ok()

@@ -48,7 +48,10 @@ fn unit(text: &str) -> Result<f64, String> {
         "s" => 1.0,
         "m" => 60.0,
         "h" => 3600.0,
-        other => return Err(format!("unknown unit {:?}: use ns, us, ms, s, m or h", shown(other))),
+        "d" => 86_400.0,
+        other => {
+            return Err(format!("unknown unit {:?}: use ns, us, ms, s, m, h or d", shown(other)));
+        }
     })
 }
 

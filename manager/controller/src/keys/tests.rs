@@ -63,7 +63,8 @@ impl World {
     }
 
     fn apply(&mut self, command: Command) {
-        let proposal = Proposal { request: None, now: self.now, commands: vec![command] };
+        let proposal =
+            Proposal { request: None, now: self.now, commands: vec![command], note: None };
         let outcome = self.state.apply(self.state.revision() + 1, &proposal);
         outcome.into_result().unwrap();
         assert_eq!(self.state.check(), vec![]);

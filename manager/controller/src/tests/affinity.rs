@@ -94,7 +94,8 @@ fn constraints_that_cannot_hold_are_refused() {
         with(constraint)(&mut spec);
         let (id, spec) = (ServiceId::from_bytes([3; 32]), Arc::new(spec));
         let commands = vec![Command::CreateService { id, spec, vips: [].into() }];
-        let result = world.state.attempt(&Proposal { request: None, now: world.now, commands });
+        let result =
+            world.state.attempt(&Proposal { request: None, now: world.now, commands, note: None });
         let error = result.map(drop).unwrap_err().to_string();
         assert!(error.contains(why), "{error}");
     }

@@ -117,7 +117,10 @@ fn late_report_does_not_switch_over() {
         end(&mut world, id);
         let commands = vec![Command::AdvanceMove { id, stage: MoveStage::Switched }];
         assert!(
-            world.state.attempt(&Proposal { request: None, now: world.now, commands }).is_err()
+            world
+                .state
+                .attempt(&Proposal { request: None, now: world.now, commands, note: None })
+                .is_err()
         );
     }
 }

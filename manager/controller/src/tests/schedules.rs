@@ -63,7 +63,12 @@ fn each_of_1000_times_runs_once_whoever_leads() {
         let last = runs(&world).last.unwrap();
         assert!(last.started >= due && last.result == Some(JobResult::Complete), "{last:?}");
         let commands = vec![Command::RunJob { id: WEB, due: Some(due) }];
-        assert!(world.state.attempt(&Proposal { request: None, now: due, commands }).is_err());
+        assert!(
+            world
+                .state
+                .attempt(&Proposal { request: None, now: due, commands, note: None })
+                .is_err()
+        );
     }
     assert!(world.state.tasks().count() <= 5);
 }

@@ -82,7 +82,8 @@ impl World {
     }
 
     pub(super) fn apply(&mut self, command: Command) {
-        let proposal = Proposal { request: None, now: self.now, commands: vec![command] };
+        let proposal =
+            Proposal { request: None, now: self.now, commands: vec![command], note: None };
         if let Some(raise) = self.state.raise_for(&proposal).unwrap() {
             self.index += 1;
             self.state.apply(self.index, &Proposal { commands: vec![raise], ..proposal.clone() });

@@ -79,6 +79,7 @@ pub(super) fn to_wire(state: &State, stack: &str) -> Result<Vec<v1::StackRelease
             .filter(|spec| all[..at].last().is_none_or(|it| !it.services.contains(spec)));
         v1::StackRelease {
             number: release.number,
+            user: release.actor.clone(),
             time: Some(value::timestamp(release.time)),
             state: word.to_owned(),
             restores: release.restores.unwrap_or(0),

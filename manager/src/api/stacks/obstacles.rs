@@ -30,7 +30,7 @@ fn after(state: &State, commands: Vec<Command>) -> Option<State> {
     if commands.is_empty() {
         return None;
     }
-    let proposal = Proposal { request: None, now: state.now(), commands };
+    let proposal = Proposal { request: None, now: state.now(), commands, note: None };
     state.attempt(&proposal).ok().map(|(next, _)| next)
 }
 

@@ -80,6 +80,7 @@ impl Draft {
         for usage in spec.container.secrets.iter_mut().filter(|it| it.kind == SecretKind::Secret) {
             usage.version = Some(resolve::secret(state, usage.kind, &usage.source)?.newest());
         }
+        state.confine(&mut spec);
         let present = state.service_named(&spec.name);
         let vips = state.choose_vips(&spec, &present.map(|it| it.vips.clone()).unwrap_or_default());
         let vips = vips.map_err(|error| refused(&error))?;

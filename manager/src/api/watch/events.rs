@@ -8,16 +8,16 @@ use std::{
 
 use weft_model::{NetworkId, NodeId, ServiceId, State, TaskId, secret::SecretKind, state::Pair};
 use weft_proto::{
-    convert::{fault, network, secret, service, task},
+    convert::{fault, network, secret, service, task, team},
     v1::{WatchKind, watch_response::Object},
 };
 
-use crate::api::{bindings, devices, moves, policies, routes};
+use crate::api::{alerts, bindings, devices, moves, policies, routes};
 
 /// Valid values of `WatchRequest.objects`, with referenced objects first.
-pub(super) const WORDS: [&str; 12] = [
+pub(super) const WORDS: [&str; 14] = [
     "node", "network", "secret", "config", "service", "task", "fault", "route", "policy", "device",
-    "binding", "move",
+    "binding", "move", "user", "alert",
 ];
 
 pub(super) struct Filter {
@@ -195,6 +195,10 @@ fn listed(word: &str, state: &State) -> BTreeMap<String, Object> {
             .into_iter()
             .filter_map(|it| Some((it.spec.as_ref()?.name.clone(), Object::Route(it))))
             .collect(),
+        "user" => state.users().map(|it| (it.name.clone(), Object::User(team::user(it)))).collect(),
+        "alert" => {
+            state.alerts().map(|it| (it.name.clone(), Object::Alert(alerts::to_wire(it)))).collect()
+        }
         "policy" => state
             .policies()
             .map(|(on, it)| (it.name.clone(), Object::Policy(policies::to_wire(on, it))))

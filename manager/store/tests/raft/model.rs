@@ -24,6 +24,7 @@ fn proposal(n: u8) -> Proposal {
         request: RequestId::new(&format!("request-{n}")).map(Into::into),
         now: Time(u64::from(n)),
         commands: vec![create.clone(), create],
+        note: None,
     }
 }
 

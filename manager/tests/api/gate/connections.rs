@@ -81,7 +81,7 @@ async fn a_stream_of_an_unknown_manager_ends_when_the_state_is_newer_than_its_ce
     let mut stream = open(&members.gate(), raft).await.unwrap();
     assert_eq!(end_of(&mut stream), None);
     let now = SystemClock.now() + Duration::from_secs(61);
-    let proposal = Proposal { request: None, now, commands: Vec::new() };
+    let proposal = Proposal { request: None, now, commands: Vec::new(), note: None };
     members.node.manager().store().propose(proposal).await.unwrap();
     let code = wait_for("the end of the stream", || std::future::ready(end_of(&mut stream))).await;
     assert_eq!(code, Code::PermissionDenied);

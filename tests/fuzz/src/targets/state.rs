@@ -18,7 +18,7 @@ pub fn log(input: &[u8]) {
         let Ok(command) = serde_json::from_str::<Command>(&expand_ids(line)) else { continue };
         now = now + Duration::from_secs(1);
         let before = state.clone();
-        let proposal = Proposal { request: None, now, commands: vec![command] };
+        let proposal = Proposal { request: None, now, commands: vec![command], note: None };
         let outcome = state.apply(state.revision() + 1, &proposal);
         assert_eq!(state.check(), [], "{line}");
         if outcome.into_result().is_err() {

@@ -9,7 +9,7 @@ use super::world::{HOSTS, Node, World};
 
 /// A command in the text of a fix.
 static COMMAND: LazyLock<Regex> =
-    LazyLock::new(|| Regex::new(r"weft ([^;,:()\n]+)").expect("a valid expression"));
+    LazyLock::new(|| Regex::new(r"weft ([^;,:()`\n]+)").expect("a valid expression"));
 
 impl World {
     pub fn repair(&self) {
@@ -26,7 +26,7 @@ impl World {
             if n != manager && cluster.iter().any(|it| it.1.iter().any(is_in_touch)) {
                 continue;
             }
-            for fix in self.ask(n, "doctor --format {{.Fix}}").stdout.lines() {
+            for fix in self.ask(n, "doctor --format {{.Fix}};{{.Text}}").stdout.lines() {
                 // A fix lists alternatives.
                 COMMAND.captures_iter(fix).any(|it| self.follow(n, manager, it[1].trim()));
             }

@@ -150,6 +150,14 @@ const NODES: Lines = &[
 const CLUSTER: Lines = &[
     (3, "weft cluster backup cluster.backup"),
     (1, "weft cluster restore cluster.backup"),
+    (
+        1,
+        "weft user add dev --deploy shop {|--key}{|; weft user update dev --exec shop|; weft user rm dev}",
+    ),
+    (
+        1,
+        "weft alert add ops http://10.99.0.254:5000/v2/ --heartbeat; weft alert test ops; weft alert rm ops",
+    ),
     (1, "weft cluster ca --rotate $wait"),
     (1, "weft cluster client-cert --dir . laptop{|; weft cluster client-cert --revoke laptop}"),
     (1, "weft cluster join-token {--rotate|--uses 1} {worker|manager}"),
@@ -233,12 +241,15 @@ pub const EXCUSED: &[(&str, &str)] = &[
         "* ls, * inspect, * ps, * logs, * stats, * top, * events, * info, * diff, * export, * history, \
          * port, * save, * wait, completion, compose config, container attach, doctor, images, man, node links, \
          port-forward, stack config, stack services, system df, system dial-stdio, trace, ui, version, \
-         volume moves, capture, flows, policy learn, schema",
+         volume moves, capture, flows, policy learn, schema, audit",
     ),
     ("it changes only files of the client", "context, login, logout"),
     ("the lab runs it at each start of a host", "daemon"),
     ("it acts on hosts of its own, not on this cluster", "lab"),
-    ("it needs hosts with sshd and a service manager", "cluster up, cluster upgrade"),
+    (
+        "it needs hosts with sshd and a service manager",
+        "cluster up, cluster upgrade, cluster reboot",
+    ),
     ("it needs Docker or another container runtime", "import swarm, network plugin"),
     ("it needs an ACME server that has refused an order", "route retry"),
 ];

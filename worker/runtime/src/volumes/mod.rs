@@ -45,6 +45,8 @@ const RECORD: &str = "volume.json";
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
+    #[error("it belongs to no stack or to another, or has options, and so is closed to users")]
+    Foreign,
     #[error(transparent)]
     Invalid(#[from] Invalid),
     /// Docker's text.
@@ -156,6 +158,23 @@ pub struct Volumes {
 }
 
 impl Volumes {
+    /// Checks that a confined container may have a volume. A new anonymous one has no owner.
+    pub(crate) fn check_owner(
+        &self,
+        name: &str,
+        container: &BTreeMap<String, String>,
+        mount: &BTreeMap<String, String>,
+    ) -> Result<(), Error> {
+        let (volume, stack) = (self.get(name)?, weft_model::stack::name);
+        let is_own = stack(&volume.labels) == stack(container)
+            || stack(mount).is_none() && volume.is_anonymous();
+        if is_own && volume.options.is_empty() && volume.driver.is_empty() {
+            Ok(())
+        } else {
+            Err(Error::Foreign)
+        }
+    }
+
     pub fn new(state_dir: &Path) -> Self {
         Self { directory: state_dir.join(DIRECTORY) }
     }

@@ -1,0 +1,99 @@
+//! The credentials of a user: a file beside the contexts, or a key in the environment.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    time::{Duration, SystemTime},
+};
+
+use weft_client::{Client, Connection, login};
+use weft_identity::{Identity, Role, UserToken};
+
+use super::{Endpoint, managers::Known, required_file};
+use crate::error::{CliError, Result};
+
+const KEY: &str = "WEFT_KEY";
+/// Age of a certificate from which a command renews it.
+const RENEW_AFTER: Duration = Duration::from_secs(86_400);
+
+fn parse(what: &str, text: &str) -> Result<UserToken> {
+    text.parse().map_err(|why| {
+        CliError::refused(what, format!("not a token of weft user add: {why}"))
+            .or_hint("copy the whole line")
+    })
+}
+
+fn directory(context: &str) -> Result<PathBuf> {
+    Ok(required_file()?.with_file_name("users").join(context))
+}
+
+/// The key and its certificate share a file, so that they are replaced together.
+fn save(identity: &Identity, roots: &Path, own: &Path) -> Result {
+    let replace = |path, text: String| {
+        weft_proto::file::replace(path, text.as_bytes())
+            .map_err(|error| CliError::io(path.display(), error))
+    };
+    replace(roots, identity.roots_pem())
+        .and_then(|()| replace(own, identity.chain_pem() + &identity.key_pem()))
+}
+
+pub(super) async fn join(context: &str, token: &str) -> Result<Endpoint> {
+    let (token, dir) = (parse("context join", token)?, directory(context)?);
+    fs::create_dir_all(&dir).map_err(|error| CliError::io(dir.display(), error))?;
+    let (host, identity) = login::with_token("context join", &token, false).await?;
+    let (roots, own) = (dir.join("ca.pem"), dir.join("user.pem"));
+    save(&identity, &roots, &own)?;
+    let hosts = token.managers.iter().map(|it| format!("tcp://{it}")).collect();
+    Known {
+        cluster: identity.subject().cluster_id.clone(),
+        addresses: token.managers,
+        hosts,
+        last: None,
+    }
+    .save(&host);
+    Ok(Endpoint {
+        description: String::new(),
+        host,
+        ca: Some(roots),
+        cert: Some(own.clone()),
+        key: Some(own),
+    })
+}
+
+pub(super) fn forget(context: &str) {
+    let _ = directory(context).map(fs::remove_dir_all);
+}
+
+/// A failure is left to the next command, because the certificate is still valid.
+pub(super) async fn renew(client: &Client, connection: &Connection) -> Option<()> {
+    let own = connection.tls_cert.as_ref().filter(|_| connection.tls_cert == connection.tls_key)?;
+    let present = weft_client::identity(connection).ok()?;
+    (present.subject().role == Role::User
+        && present.subject().not_before + RENEW_AFTER < SystemTime::now())
+    .then_some(())?;
+    save(
+        &login::certify(client, "login", String::new(), false).await.ok()?,
+        connection.tls_ca.as_ref()?,
+        own,
+    )
+    .ok()
+}
+
+/// Logs in with the key in the environment. With `has_host`, the connection names the manager.
+pub async fn with_key(connection: &mut Connection, key: &str, has_host: bool) -> Result {
+    let mut token = parse(KEY, key)?;
+    if has_host {
+        let address = connection.host.strip_prefix("tcp://");
+        token.managers = vec![
+            address
+                .ok_or_else(|| {
+                    CliError::refused(KEY, "a key works only over tcp://")
+                        .or_hint("unset it, or choose no other host or context")
+                })?
+                .to_owned(),
+        ];
+    }
+    let (host, identity) = login::with_token(KEY, &token, true).await?;
+    (connection.host, connection.identity) = (host, Some(identity));
+    Ok(())
+}

@@ -1,0 +1,106 @@
+//! Messages to the receivers of alerts. Their URLs are secrets, and appear in no error.
+
+use std::time::Duration;
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use bytes::Bytes;
+use http::{Request, Uri, header};
+use http_body_util::Full;
+use hyper_rustls::HttpsConnectorBuilder;
+use hyper_util::{client::legacy::Client, rt::TokioExecutor};
+use serde::Serialize;
+use serde_json::json;
+use weft_identity::seal::keyed_digest;
+use weft_model::{
+    error::chain,
+    team::{AlertFormat, AlertReceiver},
+};
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// Chat services refuse long messages.
+const TEXT_MAX: usize = 1_500;
+
+#[derive(Debug, Serialize)]
+pub(crate) struct Entry {
+    /// The same for a problem, for its end, and for a repetition of either.
+    pub id: String,
+    /// `problem`, `resolved` or `test`.
+    pub status: &'static str,
+    pub subject: String,
+    pub text: String,
+    pub hint: String,
+}
+
+pub(crate) fn url(bytes: &[u8]) -> Option<Uri> {
+    Uri::try_from(bytes).ok().filter(|it| {
+        matches!(it.scheme_str(), Some("http" | "https"))
+            && it.host().is_some_and(|it| !it.is_empty())
+    })
+}
+
+fn text(entries: &[Entry]) -> String {
+    let mut text = String::new();
+    for (at, Entry { status, text: line, hint, .. }) in entries.iter().enumerate() {
+        if text.len() > TEXT_MAX {
+            return text + &format!("and {} more: weft top\n", entries.len() - at);
+        }
+        let hint = if hint.is_empty() { String::new() } else { format!(" ({hint:.150})") };
+        text += &(format!("{status}: {line:.250}{hint}").replace(char::is_control, " ") + "\n");
+    }
+    text
+}
+
+/// Posts one message. A redirect is a failure.
+pub(crate) async fn send(
+    receiver: &AlertReceiver,
+    cluster: &str,
+    entries: &[Entry],
+) -> Result<(), String> {
+    let (url, text) = (url(receiver.url.bytes()).ok_or("the URL is invalid")?, text(entries));
+    let (kind, body) = match receiver.format {
+        AlertFormat::Json => ("application/json", json!({ "cluster": cluster, "text": text, "alerts": entries }).to_string()),
+        // The output of a task must not mention a channel or make a link.
+        AlertFormat::Slack => ("application/json", json!({ "text": text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;"), "mrkdwn": false }).to_string()),
+        AlertFormat::Text | AlertFormat::Heartbeat => ("text/plain; charset=utf-8", text),
+    };
+    let mut request = if receiver.format == AlertFormat::Heartbeat {
+        Request::get(&url)
+    } else {
+        Request::post(&url).header(header::CONTENT_TYPE, kind)
+    };
+    request = request.header(header::USER_AGENT, concat!("weft/", env!("CARGO_PKG_VERSION")));
+    if let Some((login, _)) = url.authority().and_then(|it| it.as_str().rsplit_once('@')) {
+        request = request.header(
+            header::AUTHORIZATION,
+            format!(
+                "Basic {}",
+                STANDARD.encode(Vec::from_iter(percent_encoding::percent_decode_str(login)))
+            ),
+        );
+    }
+    if let Some(key) = &receiver.key {
+        request = request.header(
+            "x-weft-signature",
+            format!(
+                "sha256={}",
+                keyed_digest(key.bytes(), body.as_bytes())
+                    .map(|byte| format!("{byte:02x}"))
+                    .concat()
+            ),
+        );
+    }
+    let request = request.body(Full::new(Bytes::from(body))).map_err(|error| error.to_string())?;
+    let mut roots = rustls::RootCertStore::empty();
+    let native = tokio::task::spawn_blocking(rustls_native_certs::load_native_certs).await;
+    roots.add_parsable_certificates(native.into_iter().flat_map(|found| found.certs));
+    let connector = HttpsConnectorBuilder::new()
+        .with_tls_config(super::tls_client().with_root_certificates(roots).with_no_client_auth());
+    let client = Client::builder(TokioExecutor::new())
+        .build(connector.https_or_http().enable_http1().build());
+    match tokio::time::timeout(TIMEOUT, client.request(request)).await {
+        Ok(Ok(answer)) if answer.status().is_success() => Ok(()),
+        Ok(Ok(answer)) => Err(format!("the receiver answers {}", answer.status())),
+        Ok(Err(error)) => Err(chain(&error)),
+        Err(_) => Err(format!("no answer within {TIMEOUT:?}")),
+    }
+}

@@ -1,0 +1,71 @@
+//! The person for whom a handler works.
+
+use std::{mem::discriminant, sync::Arc};
+
+use tonic::{Code, Status};
+use weft_manager_controller::ids::{IdSource, SeededIds};
+use weft_model::{
+    Command, Digest, Named, Proposal, State,
+    team::{self, Grant, Note},
+};
+use weft_proto::convert::status::{hinted, refused};
+
+use super::{decide::Choose, named::digest};
+
+pub(crate) struct Actor {
+    pub name: String,
+    /// `None` for an administrator.
+    pub grant: Option<Arc<Grant>>,
+}
+
+impl Actor {
+    pub(super) fn note(
+        actor: Option<&Self>,
+        state: &State,
+        commands: &[Command],
+    ) -> Option<Arc<Note>> {
+        let actor = actor.filter(|_| {
+            state.level() >= team::LEVEL
+                || state.manager_nodes().all(|it| {
+                    weft_model::schema::level_of(&it.description.engine_version) >= team::LEVEL
+                })
+        })?;
+        Some(Arc::new(Note {
+            actor: actor.name.clone(),
+            deeds: commands.iter().filter_map(|it| state.deed(it)).collect(),
+        }))
+    }
+
+    /// A repeated request gets its result before any check, and so must be the user's own.
+    pub(super) fn bind(&self, named: &mut Named) {
+        if let Some(Digest(own)) = named.digest.filter(|_| self.grant.is_some()) {
+            named.digest = Some(digest(&self.name, &own.to_be_bytes()));
+        }
+    }
+}
+
+/// Chooses twice, with the same IDs: the commands on the whole state, and then the answer and the
+/// errors on the user's view, where they cannot name the objects of others.
+pub(super) fn choose_within(
+    grant: &Arc<Grant>,
+    state: &State,
+    ids: &mut dyn IdSource,
+    choose: Choose<'_, Vec<Command>>,
+) -> Result<Vec<Command>, Status> {
+    let seed = ids.bytes();
+    let mut on = |state: State| {
+        let proposal = Proposal {
+            commands: choose(&state, &mut SeededIds::new(seed))?,
+            ..Proposal::default()
+        };
+        if !proposal.commands.is_empty() {
+            state.attempt(&proposal).map_err(|error| refused(&error))?;
+        }
+        Ok::<_, Status>(proposal.commands)
+    };
+    let (whole, seen) = (on(state.under(grant)), on(state.seen_by(grant))?);
+    whole.ok().filter(|it| it.iter().map(discriminant).eq(seen.iter().map(discriminant))).ok_or_else(|| {
+        let message = "a name, port, route, image or other object of this change is in use outside of the user's stacks";
+        hinted(Code::PermissionDenied, message, Some("an administrator sees which, with --plan"))
+    })
+}

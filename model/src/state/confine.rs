@@ -1,0 +1,240 @@
+//! What a user with a grant may put into a spec, and what is added to it.
+//!
+//! The specs are taken apart without `..`, so that a new field does not compile until it is judged.
+
+use super::State;
+use crate::{
+    spec::{
+        CgroupOptions, Constraint, ContainerSpec, Driver, Mount, Namespace, NetworkSpec,
+        OCI_LAYOUT, ServiceSpec,
+    },
+    stack,
+    team::{CONFINED, Right},
+};
+
+pub(super) const PIDS_MAX: u64 = 4_096;
+const DEFAULT_SHARES: u64 = 1_024;
+const FILES_MAX: i64 = 1 << 20;
+const ON_WORKERS: &str = "node.role==worker";
+
+fn first(reasons: &[(bool, &'static str)]) -> Option<&'static str> {
+    reasons.iter().find(|(applies, _)| *applies).map(|(_, what)| *what)
+}
+
+impl ContainerSpec {
+    /// Returns what a container of this spec can do that only an administrator may.
+    pub fn privilege(&self) -> Option<&'static str> {
+        let Self {
+            image,
+            by_name,
+            image_id,
+            labels,
+            mounts,
+            cap_add,
+            privileged,
+            sysctls,
+            seccomp_unconfined,
+            seccomp_profile,
+            apparmor_profile,
+            system_paths_unconfined,
+            host_network,
+            network_of,
+            pid,
+            ipc,
+            addresses,
+            devices,
+            oom_score_adj,
+            ulimits,
+            cgroup:
+                CgroupOptions {
+                    cpu_shares,
+                    memory_swap,
+                    memory_reservation,
+                    cpuset_cpus: _,
+                    cpu_quota: _,
+                    cpu_period: _,
+                },
+            // `State::permit` judges these by the grant, or `State::confine` sets them.
+            image_pin: _,
+            secrets: _,
+            gpus: _,
+            limits,
+            one_off: _,
+            hostname: _,
+            hostname_template: _,
+            no_new_privileges: _,
+            // These act only inside the container.
+            args: _,
+            entrypoint: _,
+            env: _,
+            hosts: _,
+            host_gateway: _,
+            dns: _,
+            dns_search: _,
+            dns_options: _,
+            stop_grace: _,
+            stop_signal: _,
+            workdir: _,
+            user: _,
+            groups: _,
+            tty: _,
+            open_stdin: _,
+            cap_drop: _,
+            read_only: _,
+            init: _,
+            init_declined: _,
+            health: _,
+            shm_size: _,
+            log: _,
+        } = self;
+        let is_shared = |it: &Namespace| !matches!(it, Namespace::Own | Namespace::None);
+        let is_raised = ulimits.iter().any(|it| {
+            !["nofile", "nproc"].contains(&&*it.name) || !(0..=FILES_MAX).contains(&it.hard)
+        });
+        let has_more_memory = u64::try_from(*memory_swap)
+            .map_or(true, |it| it > limits.memory.saturating_mul(2))
+            || limits.memory > 0 && *memory_reservation > limits.memory;
+        mounts.iter().find_map(of_mount).or(first(&[
+            (*privileged, "run a privileged container"),
+            (!cap_add.is_empty(), "add capabilities"),
+            (!devices.is_empty(), "use devices"),
+            (!sysctls.is_empty(), "set sysctls"),
+            (
+                *seccomp_unconfined
+                    || *system_paths_unconfined
+                    || !seccomp_profile.is_empty()
+                    || !apparmor_profile.is_empty(),
+                "change security profiles",
+            ),
+            (
+                *host_network || !network_of.is_empty() || is_shared(pid) || is_shared(ipc),
+                "share namespaces",
+            ),
+            (!addresses.is_empty(), "choose addresses"),
+            (
+                is_raised || has_more_memory || *oom_score_adj < 0 || *cpu_shares > DEFAULT_SHARES,
+                "raise limits",
+            ),
+            (
+                labels.keys().any(|key| key.starts_with("weft.") && key != CONFINED),
+                "set container labels of Weft",
+            ),
+            (
+                !by_name || image.starts_with(OCI_LAYOUT) || !image_id.is_empty(),
+                "use an image from the host's files",
+            ),
+        ]))
+    }
+
+    pub fn is_confined(&self) -> bool {
+        self.labels.contains_key(CONFINED)
+    }
+}
+
+fn of_mount(mount: &Mount) -> Option<&'static str> {
+    match mount {
+        Mount::Bind { .. } => Some("mount files of the host"),
+        Mount::Tmpfs { options, target: _, size: _, mode: _ } => {
+            first(&[(options.iter().any(|it| it == "dev" || it.contains("bind")), "use devices")])
+        }
+        Mount::Volume {
+            options,
+            driver,
+            labels,
+            name: _,
+            target: _,
+            access: _,
+            nocopy: _,
+            scope: _,
+        } => first(&[(
+            !options.is_empty() || !driver.is_empty() || labels.contains_key("weft.volume-driver"),
+            "use drivers or options of volumes",
+        )]),
+    }
+}
+
+pub(super) fn of_network(spec: &NetworkSpec) -> Option<&'static str> {
+    let NetworkSpec {
+        driver,
+        plugin,
+        ingress,
+        options,
+        pools,
+        ipam_driver,
+        ipam_options,
+        scope: _,
+        name: _,
+        labels: _,
+        internal: _,
+        attachable: _,
+        ipv6: _,
+    } = spec;
+    first(&[
+        (
+            *driver != Driver::Overlay || plugin.is_some() || *ingress,
+            "create networks other than overlays",
+        ),
+        (!pools.is_empty() || ipam_driver.is_some() || !ipam_options.is_empty(), "choose subnets"),
+        (
+            options.keys().any(|key| key != "encrypted" && !key.ends_with(".mtu")),
+            "set options of networks",
+        ),
+    ])
+}
+
+impl State {
+    /// Adds the limits of this draft's grant to a spec. One that runs the present tasks stays as
+    /// it is, so that scaling restarts nothing.
+    pub fn confine(&self, spec: &mut ServiceSpec) {
+        let Some((grant, stack)) = self.grant().zip(stack::name(&spec.labels).map(str::to_owned))
+        else {
+            return;
+        };
+        if self.service_named(&spec.name).map(|it| &it.spec).is_some_and(|it| {
+            it.container == spec.container
+                && it.placement == spec.placement
+                && it.networks == spec.networks
+        }) {
+            return;
+        }
+        let container = &mut spec.container;
+        container.no_new_privileges = true;
+        container.labels.extend([
+            (CONFINED.to_owned(), true.to_string()),
+            (stack::NAMESPACE.to_owned(), stack.clone()),
+        ]);
+        for (limit, most) in [
+            (&mut container.limits.memory, grant.max_memory),
+            (&mut container.limits.pids, PIDS_MAX),
+        ] {
+            *limit = if *limit == 0 { most } else { *limit };
+        }
+        for mount in &mut container.mounts {
+            if let Mount::Volume { labels, .. } = mount {
+                labels.insert(stack::NAMESPACE.to_owned(), stack.clone());
+            }
+        }
+        // An alias on another's network could take over the name of a service there.
+        for usage in &mut spec.networks {
+            if !self
+                .network(usage.network)
+                .is_some_and(|it| grant.allows(Right::Deploy, stack::name(&it.spec.labels)))
+            {
+                usage.aliases.clear();
+            }
+        }
+        let on_workers = ON_WORKERS.parse::<Constraint>().ok();
+        let missing =
+            on_workers.filter(|it| !grant.managers && !spec.placement.constraints.contains(it));
+        spec.placement.constraints.extend(missing);
+    }
+
+    /// Returns the present, previous and released specs of a stack.
+    pub(super) fn stored_specs<'a>(
+        &'a self,
+        stack: &'a str,
+    ) -> impl Iterator<Item = &'a ServiceSpec> {
+        let own = self.stack_services(stack).flat_map(|it| it.previous.iter().chain([&it.spec]));
+        own.chain(self.stack_releases(stack).iter().flat_map(|it| &it.services)).map(|it| &**it)
+    }
+}
