@@ -198,7 +198,13 @@ impl Way {
         connection: &mut Connection,
     ) -> Result<std::result::Result<Client, Error>> {
         match self {
-            Self::AnyManager => return Ok(contexts::managers::connect(connection).await),
+            Self::AnyManager => {
+                let result = contexts::managers::connect(connection).await;
+                if let Ok(client) = &result {
+                    contexts::renew(client, connection).await;
+                }
+                return Ok(result);
+            }
             Self::Key(key, has_host) => contexts::with_key(connection, &key, has_host).await?,
             Self::Host => {}
         }

@@ -26,7 +26,7 @@ use crate::{
     output::list::{self, Style},
 };
 
-pub use user::with_key;
+pub use user::{renew, with_key};
 
 const COLUMNS: Columns = Columns {
     shown: &[("Name", "NAME"), ("Description", "DESCRIPTION"), ("Endpoint", "ENDPOINT")],

@@ -16,11 +16,14 @@ use futures::{
     FutureExt as _,
     future::{BoxFuture, Shared},
 };
-use http::{HeaderMap, Response};
+use http::Response;
 use http_body::{Body as HttpBody, Frame};
 use tonic::{Status, body::Body};
 
-use super::{Credential, Holder, Rule, admit, forward::leader};
+use super::{
+    Credential, Holder, Rule, admit,
+    forward::{leader, trailers},
+};
 use crate::shared::Core;
 
 const LEADER_CHECK: std::time::Duration = std::time::Duration::from_millis(500);
@@ -85,13 +88,6 @@ pub(super) fn ending_response(
     }
     let make_end = |status| Ok(Frame::trailers(trailers(&status)));
     response.map(|body| Body::new(EndingBody { body, end_signal, make_end }))
-}
-
-pub(super) fn trailers(status: &Status) -> HeaderMap {
-    let mut map = HeaderMap::new();
-    // Fails only for messages that are not valid in a header; ours are plain text.
-    let _ = status.add_header(&mut map);
-    map
 }
 
 struct EndingBody {

@@ -15,7 +15,7 @@ use weft_identity::{address::HostPortError, connect_error};
 use weft_model::{Node, error::chain};
 use weft_proto::convert::status::{RETRY, hinted, outcome_unknown};
 
-use super::{Origin, ending::trailers};
+use super::Origin;
 use crate::{
     shared::{Core, Reserved, Stream, no_leader},
     store::Peer,
@@ -198,4 +198,11 @@ impl HttpBody for ForwardedBody {
     fn is_end_stream(&self) -> bool {
         self.body.as_ref().is_none_or(Body::is_end_stream)
     }
+}
+
+pub(super) fn trailers(status: &Status) -> HeaderMap {
+    let mut map = HeaderMap::new();
+    // Fails only for messages that are not valid in a header; ours are plain text.
+    let _ = status.add_header(&mut map);
+    map
 }

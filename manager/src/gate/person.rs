@@ -107,6 +107,13 @@ impl Call {
             .trim_start_matches("/weft.v1.")
             .rsplit_once("Service/")
             .unwrap_or_default();
+        // Clients try a node's own containers first. Their next call, for a task, is recorded.
+        if status.is_some() && kind == "Container" && ["Exec", "Stop", "Kill"].contains(&verb) {
+            return;
+        }
+        let service = state
+            .and_then(|it| resolve::service(it, &self.subject).ok())
+            .filter(|it| kind == "Service" || it.spec.name == self.subject);
         let kind = if ["TaskContainer", "Runtime", "PortForward", "Traffic"].contains(&kind) {
             "Container"
         } else {
@@ -115,14 +122,17 @@ impl Call {
         let task = state
             .filter(|_| kind == "Container")
             .and_then(|it| resolve::task(it, &self.subject).ok());
-        let stack = state.and_then(|state| match (&task, state.service_named(&self.subject)) {
+        let stack = state.and_then(|state| match (&task, &service) {
             (Some(task), _) => state.stack_of(task),
             (None, Some(service)) => stack::name(&service.spec.labels),
             (None, None) => Some(&*self.subject).filter(|it| !state.stack_releases(it).is_empty()),
         });
         let (action, stack) =
             (format!("{kind} {verb}").to_lowercase(), stack.unwrap_or_default().to_owned());
-        let object = task.as_ref().map_or(self.subject, |it| it.name());
+        let object = task
+            .map(|it| it.name())
+            .or(service.map(|it| it.spec.name.clone()))
+            .unwrap_or(self.subject);
         self.log.add_call(self.user, Deed { action, object, stack, detail }, status.is_some());
     }
 }

@@ -10,7 +10,7 @@ use weft_model::{
 };
 use weft_proto::convert::status::{hinted, refused};
 
-use super::{decide::Choose, named::digest};
+use super::named::digest;
 
 pub(crate) struct Actor {
     pub name: String,
@@ -69,3 +69,7 @@ pub(super) fn choose_within(
         hinted(Code::PermissionDenied, message, Some("an administrator sees which, with --plan"))
     })
 }
+
+/// Makes a decision. As a trait object, it spares each of thirty callers a copy of the code that decides.
+pub(crate) type Choose<'a, T> =
+    &'a mut (dyn FnMut(&State, &mut dyn IdSource) -> Result<T, Status> + Send);

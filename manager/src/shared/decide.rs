@@ -4,23 +4,16 @@ use std::{sync::Arc, time::Duration};
 
 use tonic::{Code, Status};
 use weft_manager_controller::ids::IdSource;
-use weft_model::{
-    Command, Named, Outcome, Proposal, RequestId, State,
-    spec::{Field, Invalid},
-};
-use weft_proto::convert::status::{RETRY, hinted, invalid, refused};
+use weft_model::{Command, Named, Outcome, Proposal, State};
+use weft_proto::convert::status::{RETRY, hinted, refused};
 
-use super::actor::{Actor, choose_within};
+use super::actor::{Actor, Choose, choose_within};
 use super::{Core, read_failed, write_failed};
 
 /// Maximum number of attempts if another write took what was chosen.
 const CHOICES_MAX: usize = 4;
 /// Maximum time to wait for other decisions: as long as one write may take.
 const TURN_WAIT: Duration = Duration::from_secs(5);
-
-/// Makes a decision. As a trait object, it spares each of thirty callers a copy of the code below.
-pub(crate) type Choose<'a, T> =
-    &'a mut (dyn FnMut(&State, &mut dyn IdSource) -> Result<T, Status> + Send);
 
 impl Core {
     pub(crate) async fn current(&self) -> Result<Arc<State>, Status> {
@@ -150,17 +143,5 @@ pub(super) async fn in_turn<F: Future>(lock: F) -> Result<F::Output, Status> {
     tokio::time::timeout(TURN_WAIT, lock).await.map_err(|_| {
         let message = format!("timed out after {TURN_WAIT:?} waiting for other changes");
         hinted(Code::Unavailable, message, Some(RETRY))
-    })
-}
-
-/// Parses the request ID of a write; `None` if the caller sent none.
-pub(crate) fn parse_request_id(text: &str) -> Result<Option<RequestId>, Status> {
-    if text.is_empty() {
-        return Ok(None);
-    }
-    RequestId::new(text).map(Some).ok_or_else(|| {
-        let reason =
-            format!("must have {} to {} printable characters", RequestId::MIN, RequestId::MAX);
-        invalid(&Invalid::new(Field::RequestId, text, reason))
     })
 }

@@ -3,10 +3,11 @@
 
 use sha2::{Digest as _, Sha256};
 use tonic::Status;
-use weft_model::{Digest, Named};
-use weft_proto::{Message, v1};
-
-use super::parse_request_id;
+use weft_model::{
+    Digest, Named, RequestId,
+    spec::{Field, Invalid},
+};
+use weft_proto::{Message, convert::status::invalid, v1};
 
 /// A request whose write has a request ID.
 pub(crate) trait Request: Message {
@@ -91,6 +92,18 @@ pub(super) fn digest(kind: &str, bytes: &[u8]) -> Digest {
     let mut first = [0; 8];
     first.copy_from_slice(&whole[..8]);
     Digest(u64::from_be_bytes(first))
+}
+
+/// Parses the request ID of a write; `None` if the caller sent none.
+pub(crate) fn parse_request_id(text: &str) -> Result<Option<RequestId>, Status> {
+    if text.is_empty() {
+        return Ok(None);
+    }
+    RequestId::new(text).map(Some).ok_or_else(|| {
+        let reason =
+            format!("must have {} to {} printable characters", RequestId::MIN, RequestId::MAX);
+        invalid(&Invalid::new(Field::RequestId, text, reason))
+    })
 }
 
 #[cfg(test)]

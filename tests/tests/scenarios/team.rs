@@ -70,6 +70,7 @@ fn prometheus_rules_fire_for_a_failed_job_and_for_silence() {
     let lab = Lab::new("promtool", 1);
     let host = lab.host(1);
     host.start_with(&["--metrics-addr", "127.0.0.1:9323"]);
+    host.wait_until_ready();
     lab.found(1, 0);
     let scrape = || host.sh("curl -s --noproxy '*' 127.0.0.1:9323/metrics").ok();
     let fires = |scrape: &str, alerts: &[&str]| {

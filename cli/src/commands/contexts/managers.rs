@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use weft_client::{Client, Connection, Error};
 use weft_proto::v1;
 
-use super::{file, lock, logins, user};
+use super::{file, lock, logins};
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -71,7 +71,7 @@ pub async fn connect(connection: &Connection) -> Result<Client, Error> {
             {
                 next.save(own);
             }
-            user::renew(client, &connection).await;
+
             return result;
         }
         if host == own {

@@ -65,7 +65,7 @@ pub(super) fn forget(context: &str) {
 }
 
 /// A failure is left to the next command, because the certificate is still valid.
-pub(super) async fn renew(client: &Client, connection: &Connection) -> Option<()> {
+pub async fn renew(client: &Client, connection: &Connection) -> Option<()> {
     let own = connection.tls_cert.as_ref().filter(|_| connection.tls_cert == connection.tls_key)?;
     let present = weft_client::identity(connection).ok()?;
     (present.subject().role == Role::User
