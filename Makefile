@@ -68,8 +68,11 @@ check: setup ## Check scripts (shellcheck, ruff, mypy), licences, formatting, li
 	$(CARGO) clippy --workspace --all-targets -- -D warnings
 	$(CARGO) test -q --workspace --test architecture
 
-docs: ## Generate the reference of commands from the help
+docs: ## Generate the reference of commands, check the links, and build the manual in target/book/html
 	RECORD=1 $(CARGO) test -q --workspace --bin weft reference_of_commands
+	$(CARGO) test -q --workspace --test docs
+	@command -v mdbook >/dev/null || $(CARGO) install --quiet --locked --debug mdbook@0.5.2
+	@deploy/book.py
 
 fix: ## Format, and apply suggestions of the linter
 	$(CARGO) clippy --workspace --all-targets --fix --allow-dirty --allow-staged

@@ -9,7 +9,7 @@ pub use examples::EXAMPLES;
 
 /// Groups whose commands each get a line.
 const DESCRIBED: [(&str, &str); 4] = [
-    ("Common commands", "run ps exec logs images login"),
+    ("Common commands", "run ps exec logs images"),
     (
         "Cluster commands",
         "cluster node service stack compose route secret config policy device fault",
@@ -28,7 +28,7 @@ const NAMED: [(&str, &str); 3] = [
     ("Short for 'weft image COMMAND'", "history load pull push rmi save tag"),
     (
         "Other commands",
-        "alert attach audit capture completion detach flows import logout man p2p port-forward schema user version",
+        "alert attach audit capture completion detach flows import login logout man p2p port-forward schema user version",
     ),
 ];
 

@@ -168,7 +168,7 @@ pub(crate) async fn through(uri: &str, ssh: Command) -> Result<Channel, Error> {
     Err(unreachable(
         match ended.ok().and_then(|it| it.ok()?.code()) {
             Some(255) => "ssh has failed",
-            Some(127) => "the host has no weft in its PATH",
+            Some(127) => "the host's PATH lacks `weft`",
             _ => "no answer through ssh",
         }
         .to_owned(),

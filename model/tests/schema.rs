@@ -28,7 +28,7 @@ impl Types {
             let part = format!("{prefix}{}", encoded_name(ident, &field.attrs));
             let has = |key| options(&field.attrs).contains_key(key);
             let has_default = has("default") || options(attributes).contains_key("default");
-            if !(has_default && has("skip_serializing_if")) {
+            if !(has_default && has("skip_serializing_if") || has("skip")) {
                 self.always_there.entry(name.to_owned()).or_default().insert(part.clone());
             }
             parts.insert(part);

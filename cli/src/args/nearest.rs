@@ -52,6 +52,7 @@ const FLAGS: &[(&str, &str, &str)] = &[
         "add-runtime default-runtime",
         "Weft has only its built-in runtime; for GPUs, use weft run --gpus",
     ),
+    ("daemon", "iptables ip6tables", "Weft uses nftables; --nftables=false turns its rules off"),
     ("daemon", "userns-remap", "Weft has no user namespaces; run containers with --user"),
     ("", "ipv4 config-from config-only", "--subnet CIDR"),
 ];

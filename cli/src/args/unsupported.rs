@@ -93,6 +93,7 @@ mod tests {
         assert!(!known("node ls", "--isolation"));
         assert!(known("container run", "--uts") && known("container inspect", "-s"));
         assert!(known("image pull", "--all-tags") && known("image ls", "--tree"));
+        assert!(nearest::to_flag("daemon", "iptables").is_some_and(|it| it.contains("--nftables")));
         for name in ["add-runtime", "default-runtime", "userns-remap"] {
             assert!(nearest::to_flag("daemon", name).is_some_and(|hint| hint.contains("Weft has")));
         }

@@ -172,7 +172,7 @@ impl Context<'_> {
 
 pub async fn run(client: &Client, command: Command, context: &mut Context<'_>) -> Result {
     let result = match command {
-        Command::Cluster(command) => cluster::run(client, command, context).await,
+        Command::Cluster(command) => Box::pin(cluster::run(client, command, context)).await,
         Command::Node(command) => node::run(client, command, context).await,
         Command::Network(command) => network::run(client, command, context).await,
         Command::Policy(command) => policy::run(client, command, context).await,
@@ -183,7 +183,7 @@ pub async fn run(client: &Client, command: Command, context: &mut Context<'_>) -
         Command::Plugin(command) => plugin::run(client, command, context).await,
         Command::Secret(command) => secret::run(client, SecretKind::Secret, command, context).await,
         Command::Config(command) => secret::run(client, SecretKind::Config, command, context).await,
-        Command::Service(command) => service::run(client, command, context).await,
+        Command::Service(command) => Box::pin(service::run(client, command, context)).await,
         Command::Stack(command) => Box::pin(stack::run(client, command, context)).await,
         Command::Compose(args) => Box::pin(stack::compose::run(client, args, context)).await,
         Command::Import(ImportCommand::Swarm(args)) => import::run(client, &args, context).await,

@@ -2,7 +2,11 @@
 
 mod options;
 
-use std::{cell::RefCell, collections::HashMap};
+use std::{
+    cell::RefCell,
+    collections::HashMap,
+    time::{Duration, Instant},
+};
 
 use serde_json::Value;
 use tonic::{Code, Status};
@@ -36,6 +40,9 @@ use weft_docker_types::{
     values::boolean,
 };
 
+/// Time for the tasks of a removed service to leave their network.
+const STOP_WAIT: Duration = Duration::from_secs(60);
+const STOP_POLL: Duration = Duration::from_millis(250);
 /// Runs a network command.
 pub async fn run(client: &Client, command: NetworkCommand, context: &mut Context<'_>) -> Result {
     match command {
@@ -221,8 +228,30 @@ async fn remove(client: &Client, name: &str) -> Result<(), Status> {
     let request = v1::RemoveNetworkRequest { network: network.id, request_id: request_id() };
     match scope {
         NetworkScope::Node => retry!(client, local_networks.remove(request)).await.map(drop),
-        NetworkScope::Cluster => retry!(client, networks.remove(request)).await.map(drop),
+        NetworkScope::Cluster => {
+            let until = Instant::now() + STOP_WAIT;
+            while Instant::now() < until && is_being_left(client, &request.network).await {
+                tokio::time::sleep(STOP_POLL).await;
+            }
+            retry!(client, networks.remove(request)).await.map(drop)
+        }
     }
+}
+
+/// Returns whether a network has tasks, and all of them are stopping.
+async fn is_being_left(client: &Client, network: &str) -> bool {
+    let mut tasks = client
+        .tasks()
+        .list(v1::ListTasksRequest::default())
+        .await
+        .map(|it| it.into_inner().tasks)
+        .unwrap_or_default();
+    tasks.retain(|it| it.attachments.iter().any(|it| it.network_id == network));
+    !tasks.is_empty()
+        && tasks.iter().all(|it| {
+            matches!(it.desired_state(), v1::DesiredState::Shutdown | v1::DesiredState::Remove)
+                && !it.node_down
+        })
 }
 
 async fn prune(client: &Client, args: &NetworkPruneArgs, context: &mut Context<'_>) -> Result {

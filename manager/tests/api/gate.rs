@@ -78,7 +78,11 @@ fn allowed(path: &str) -> &'static str {
         )
         | ("weft.v1.AttachmentService" | "weft.v1.LocalFaultService", _)
         | ("weft.v1.AgentService", "Doctor") => "L",
-        ("weft.v1.AgentService", "Links" | "Probe") => "LM",
+        ("weft.v1.AgentService", "Links" | "Probe") | ("weft.v1.TrafficService", "Flows") => "LM",
+        ("weft.v1.FlowService" | "weft.v1.AuditService", "List")
+        | ("weft.v1.UserService" | "weft.v1.AlertService", "List") => "LMCV",
+        ("weft.v1.UserService", "Login") => "LMWCA",
+        ("weft.v1.AuditService", "Read") => "M",
         ("weft.v1.RuntimeService", "Stats" | "History") | ("weft.v1.EventService", _) => "LMCV",
         ("weft.v1.RuntimeService" | "weft.v1.TraceService", _) => "LMC",
         ("weft.v1.ClusterService", "Info" | "Inspect" | "ListClientCertificates")

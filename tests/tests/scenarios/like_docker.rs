@@ -1,5 +1,5 @@
 //! One probe runs in containers of Docker and of Weft. Both must print the same, except for the
-//! differences in docs/guides/containers.md.
+//! differences in docs/reference/containers.md.
 
 mod differences;
 
@@ -100,7 +100,7 @@ fn containers_look_from_inside_as_under_docker() {
 
 #[test]
 fn the_manual_has_each_difference() {
-    let page = include_str!("../../../docs/guides/containers.md");
+    let page = include_str!("../../../docs/reference/containers.md");
     for difference in DIFFERENCES {
         assert!(page.contains(&format!("\n| {} |", difference.row)), "{}", difference.row);
     }

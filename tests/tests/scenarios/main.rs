@@ -31,6 +31,7 @@ mod firewalls;
 mod former_managers;
 mod grpc;
 mod guests;
+mod guides;
 mod health;
 mod helpers;
 mod host_traffic;

@@ -211,7 +211,7 @@ impl Daemon {
             docker_config: Some(ConfigFile::new(self.docker_config())),
             warnings: Default::default(),
         };
-        let result = weft_cli::commands::run(&client, cli.command, &mut context).await;
+        let result = Box::pin(weft_cli::commands::run(&client, cli.command, &mut context)).await;
         Outcome::of(result, out, err)
     }
 }

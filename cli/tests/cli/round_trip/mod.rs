@@ -100,7 +100,10 @@ fn flags_of_service_update_set_every_field() {
         let (name, value) = flag.split_once('=').unwrap_or((flag, "true"));
         let adds =
             known.get_arguments().any(|it| it.get_long() == Some(&format!("{}-add", &name[2..])));
-        format!("{name}{}={value}", if adds { "-add" } else { "" })
+        format!(
+            "{name}{}={value}",
+            if adds && !["--accept", "--egress"].contains(&name) { "-add" } else { "" }
+        )
     };
     let arrived = flags(SERVICE_FLAGS).map(|flags| {
         let is_fixed = |flag: &&str| flag.starts_with("--name=") || flag.starts_with("--mode=");

@@ -1,4 +1,4 @@
-//! The intended differences from Docker: rows of the table in docs/guides/containers.md.
+//! The intended differences from Docker: rows of the table in docs/reference/containers.md.
 
 use nix::libc;
 

@@ -10,42 +10,9 @@ use std::{
     time::Duration,
 };
 
-use regex::Regex;
 use weft_tests::{Host, Lab, Laptop, TIMEOUT, eventually, inside};
 
-/// Runs the commands below a heading, and compares their output with the page. `...` is any text.
-fn follow(laptop: &Laptop, page: &str, heading: &str) {
-    let section = page.split_once(heading).unwrap().1.split("\n## ").next().unwrap();
-    let blocks = section.split("```console").skip(1).map(|it| it.split("```").next().unwrap());
-    let steps = Vec::from_iter(blocks.flat_map(|it| it.split("\n$ ").skip(1)));
-    assert!(!steps.is_empty());
-    for step in steps {
-        let (command, shown) = step.split_once('\n').unwrap_or((step, ""));
-        let squeezed = |text: &str| String::from_iter(text.split_whitespace());
-        let pattern =
-            Regex::new(&format!("^{}$", regex::escape(&squeezed(shown)).replace(r"\.\.\.", ".*")))
-                .unwrap();
-        let not = if shown.starts_with("error") { "!" } else { "" };
-        let run = || {
-            let printed = laptop
-                .sh(&format!(
-                    "cd work; exec 2>&1; WEBHOOK=http://10.99.0.254:9000/; {not} {command}"
-                ))
-                .text()?;
-            if pattern.is_match(&squeezed(&printed)) && printed.contains("error:") != not.is_empty()
-            {
-                Ok(())
-            } else {
-                Err(format!("{command}:\n{printed}"))
-            }
-        };
-        if command.contains(" ls") {
-            eventually(command, TIMEOUT, run)
-        } else {
-            run().unwrap_or_else(|why| panic!("{why}"))
-        }
-    }
-}
+use crate::guides::follow;
 
 /// Returns the requests to the webhook, and a listener that never answers.
 fn receivers(lab: &Lab) -> (mpsc::Receiver<String>, TcpListener) {

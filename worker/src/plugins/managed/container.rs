@@ -42,6 +42,11 @@ impl Paths {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.sockets)?;
         let sources = config.mounts.iter().filter_map(|mount| mount.source.as_deref());
         for source in sources.map(Path::new) {
+            if !source.exists() && source.ends_with("docker.sock") {
+                return Err(io::Error::other(format!(
+                    "it mounts Docker's socket; to serve one, set docker-socket = {source:?} in weft.toml"
+                )));
+            }
             if !source.exists() && OF_DOCKER.iter().any(|own| source.starts_with(own)) {
                 fs::create_dir_all(source)?;
             }

@@ -1,0 +1,66 @@
+//! Runs the commands of the guides, and compares their output with the pages.
+
+use std::fs;
+
+use regex::Regex;
+use weft_tests::{Lab, Laptop, TIMEOUT, eventually};
+
+/// Runs the commands below a heading, and compares their output with the page. `...` is any text.
+pub fn follow(laptop: &Laptop, page: &str, heading: &str) {
+    let section = page.split_once(heading).unwrap().1.split("\n## ").next().unwrap();
+    let blocks = section.split("```console").skip(1).map(|it| it.split("```").next().unwrap());
+    let steps = Vec::from_iter(blocks.flat_map(|it| it.split("\n$ ").skip(1)));
+    assert!(!steps.is_empty());
+    for step in steps {
+        let (command, shown) = step.split_once('\n').unwrap_or((step, ""));
+        let squeezed = |text: &str| String::from_iter(text.split_whitespace());
+        let pattern =
+            Regex::new(&format!("^{}$", regex::escape(&squeezed(shown)).replace(r"\.\.\.", ".*")))
+                .unwrap();
+        let not = if shown.starts_with("error") { "!" } else { "" };
+        let run = || {
+            let printed = laptop
+                .sh(&format!(
+                    "cd work; exec 2>&1; WEBHOOK=http://10.99.0.254:9000/; {not} {command}"
+                ))
+                .text()?;
+            if pattern.is_match(&squeezed(&printed)) && printed.contains("error:") != not.is_empty()
+            {
+                Ok(())
+            } else {
+                Err(format!("{command}:\n{printed}"))
+            }
+        };
+        if command.contains(" ls") || command.starts_with("curl") {
+            eventually(command, TIMEOUT, run)
+        } else {
+            run().unwrap_or_else(|why| panic!("{why}"))
+        }
+    }
+}
+
+/// Busybox stands in for nginx.
+#[test]
+fn first_task_of_the_most_used_guides_prints_what_they_show() {
+    let lab = Lab::new("guides", 2);
+    let laptop = lab.servers();
+    let _ca = laptop.prepare_shop(&lab, &["10.99.0.1"]);
+    laptop.sh(r"weft cluster up root@n1 root@n2; mkdir work; cd shop; echo '<h1>Welcome to nginx!</h1>' >index.html
+  buildah build -q -t site .; buildah push -q site docker-archive:site.tar:nginx:latest
+  weft load -i site.tar; weft tag nginx busybox").ok();
+    // The guides are typed on a node.
+    laptop
+        .sh(r#"printf '#!/bin/sh\nexec ssh root@n1 curl "$@"' >bin/curl; chmod +x bin/curl"#)
+        .ok();
+    for guide in ["containers", "services", "publishing", "secrets", "volumes", "nodes", "networks"]
+    {
+        let page =
+            fs::read_to_string(format!("{}/../docs/guides/{guide}.md", env!("CARGO_MANIFEST_DIR")))
+                .unwrap();
+        follow(&laptop, &page, "# ");
+        laptop.sh("weft service ls -qf name=web | xargs -r weft service rm").ok();
+    }
+    // As in Docker's tutorial, the network is removed while its last task stops.
+    laptop.sh("weft service create -q --name slow --network front --stop-grace-period 3s nginx sh -c 'trap : TERM; while :; do sleep 1; done'
+  weft service rm site slow; weft network rm front").ok();
+}
