@@ -2,7 +2,7 @@
 # Runs the benchmarks and writes the results to docs/reference/benchmarks.md.
 #
 #   FIGURES="flow names"   only these, of: flow create names memory outage run bridge publish connections crowd
-#                          anywhere copies moves million first-answer big-tcp failover stack paths
+#                          anywhere copies moves million first-answer big-tcp failover stack paths counting
 #                          encrypted engine writes workers images send edge balancing propagation faults labs
 #   PEER=0                 without Docker and the other programs for comparison; does not change the page
 set -euo pipefail

@@ -13,6 +13,23 @@ check_engines kernel kernel
 transfer_files
 echo "names and transfers work over the kernel's WireGuard"
 
+weft exec -d "$own" httpd -f -p 81 -h /etc
+reaches() { weft exec "$own" timeout 5 wget -qO /dev/null "http://task$other:81/hosts"; }
+is_denied() { ! reaches; }
+wait_for 120 reaches
+meet open
+[ "$VM" = 2 ] || weft service update -d --accept task2:9 --egress 192.0.2.0/24 task1 >/dev/null
+if [ "$VM" = 2 ]; then wait_for 120 is_denied; fi
+meet closed
+if [ "$VM" = 1 ]; then
+  reaches
+  weft flows --denied | grep 'task2 .* 81/tcp .* denied'
+  weft service update -d --accept task2 task1 >/dev/null
+fi
+wait_for 120 reaches
+meet allowed
+echo "rules hold, and denials are counted"
+
 start_slow_transfer
 if [ "$VM" = 1 ]; then
   weft node update --rotate-key vm2 >/dev/null

@@ -7,8 +7,10 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures::TryStreamExt as _;
 use http::{HeaderMap, HeaderValue, Request, Response};
 use http_body::{Body as HttpBody, Frame};
+use http_body_util::{BodyStream, StreamBody};
 use tonic::{Code, Status, body::Body};
 use tower::{Service as _, ServiceExt as _};
 use weft_identity::{address::HostPortError, connect_error};
@@ -152,7 +154,7 @@ async fn send(
         Ok(ready) => ready,
         Err(error) => return unreachable(chain(&error)).into_http(),
     };
-    match ready.call(request).await {
+    match ready.call(request.map(without_empty_frames)).await {
         Ok(response) => {
             let name = name.to_owned();
             response
@@ -164,6 +166,14 @@ async fn send(
             outcome_unknown(format!("lost the connection to {name}: {}", chain(&error))).into_http()
         }
     }
+}
+
+/// Clients end a request with an empty frame. Passed on by a wrapped body, that lacks the flag for the
+/// end, and h2 closes a connection after 100 such frames, with all other calls on it.
+fn without_empty_frames(body: Body) -> Body {
+    let has_content =
+        |frame: &Frame<Bytes>| std::future::ready(!frame.data_ref().is_some_and(Bytes::is_empty));
+    Body::new(StreamBody::new(BodyStream::new(body).try_filter(has_content)))
 }
 
 /// A response body that holds its stream reservation until it has ended. If the connection breaks,

@@ -72,6 +72,7 @@ fn prometheus_rules_fire_for_a_failed_job_and_for_silence() {
     host.start_with(&["--metrics-addr", "127.0.0.1:9323"]);
     host.wait_until_ready();
     lab.found(1, 0);
+    lab.network("net", "10.20.0.0/24");
     let scrape = || host.sh("curl -s --noproxy '*' 127.0.0.1:9323/metrics").ok();
     let fires = |scrape: &str, alerts: &[&str]| {
         let series = scrape

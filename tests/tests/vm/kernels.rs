@@ -208,6 +208,7 @@ fn encrypted_network_with_wireguard_in_the_kernel() {
     for vm in ["vm1", "vm2"] {
         for fact in [
             "names and transfers work over the kernel's WireGuard",
+            "rules hold, and denials are counted",
             "a transfer survives a key rotation",
             "a restarted daemon changes nothing, and all traffic is encrypted",
         ] {

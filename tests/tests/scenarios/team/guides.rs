@@ -105,10 +105,10 @@ fn ci_releases_servers_reboot_and_a_death_is_one_alert() {
     // Both contexts were made with that server.
     laptop.sh("weft alert rm deaf; weft --context prod service ls").prints(&["shop_web"]);
     lab.heal();
-    let own = |it: &String| !it.contains("has had no leader");
+    let own = |it: &String| it.contains("node n1") || it.contains(": service ");
     let end =
         std::iter::repeat_with(|| requests.recv_timeout(TIMEOUT * 3).unwrap()).find(own).unwrap();
-    assert!(end.contains("resolved: node n1") && !end.contains("problem: "), "{end}");
+    assert!(end.contains("resolved: node n1") && !end.contains("problem: service"), "{end}");
 }
 
 #[test]

@@ -133,6 +133,7 @@ fn path(method: &MethodDescriptor) -> String {
 /// Deploys a stack with an object of each kind, and returns their IDs and the names that lack `word`.
 fn deploy(lab: &Lab, image: &str, stack: &str, word: &str) -> Vec<String> {
     let service = json!({ "image": image, "command": ["sh", "-c", format!("echo {word}; exec peer serve 80")], "environment": { word: word },
+        "deploy": { "placement": { "constraints": ["node.hostname==n2"] } },
         "networks": [word], "secrets": [word], "configs": [{ "source": word, "target": "/file" }] });
     let mut file = json!({ "services": { "web": service, word: service }, "networks": { word: {} }, "volumes": { word: {} },
         "secrets": { word: { "file": word } }, "configs": { word: { "file": word } } });
@@ -288,9 +289,9 @@ fn no_command_gives_a_user_a_refused_setting() {
     ];
     // As a new service, and as an update.
     for release in ["", "volumes: ['data:/d'], secrets: [s]"] {
-        refused
-            .iter()
-            .for_each(|(service, rest)| _ = stack(service, rest).refused(1, &["may not"]));
+        refused.iter().for_each(|(service, rest)| {
+            _ = stack(service, rest).refused(1, &["hint: ", "an administrator"])
+        });
         stack(release, "volumes: {data: {}}\nsecrets: {s: {file: /etc/hostname}}").ok();
     }
     for flags in [
