@@ -144,7 +144,13 @@ fn deploy(lab: &Lab, image: &str, stack: &str, word: &str) -> Vec<String> {
         .unwrap();
     host.cli(&format!("stack deploy -c {} {stack}", path.display())).ok();
     host.cli(&format!("route create -d --no-tls {word}.test {stack}_web:80")).ok();
-    host.cli(&format!("exec {stack}_web peer tcp {word}:80"));
+    host.eventually("the task with the route runs", 60, |it| {
+        it.cli(&format!("service inspect -f {{{{.UpdateStatus.State}}}} {stack}_web"))
+            .is("completed")
+    });
+    lab.host(2)
+        .container(&format!("{stack}_web"))
+        .eventually("there is a flow", 30, |it| it.tcp(word, 80));
     let ids = ["service", "network", "secret", "config"]
         .map(|kind| host.cli(&format!("{kind} inspect -f {{{{.ID}}}} {stack}_{word}")).ok());
     let task = host.cli(&format!("service ps -q --no-trunc {stack}_{word}")).ok();
@@ -227,7 +233,7 @@ fn no_method_shows_or_changes_another_stack() {
     let before = ["shop", "shop_x"].map(state);
     // The same requests find the marker for a user of that stack.
     let [_, shown] = call_all(&lab, &weft("user add owner --key --exec shop_x"), &others);
-    for method in "ServiceService/List ServiceService/Logs TaskService/Get WatchService/Watch TaskContainerService/Exec RuntimeService/CopyFrom StackService/History AuditService/List RouteService/List BindingService/List".split(' ') {
+    for method in "ServiceService/List ServiceService/Logs TaskService/Get WatchService/Watch TaskContainerService/Exec RuntimeService/CopyFrom StackService/History AuditService/List FlowService/List  RouteService/List BindingService/List".split(' ') {
         assert!(shown.contains(method), "{method} is not among {shown:?}");
     }
     for role in ["read", "exec", "deploy"] {
