@@ -28,9 +28,11 @@ use super::{
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_ADDRESSES: usize = 4;
 /// Largest TCP segment of a control connection. It fits a path of 1280 bytes over IPv6.
+#[cfg(target_os = "linux")]
 const MAX_SEGMENT: u32 = 1200;
 /// Maximum number of unsent bytes in the kernel. Keep-alive pings wait behind them, and would time
 /// out while a large log fills a slow line.
+#[cfg(target_os = "linux")]
 const MAX_UNSENT: u32 = 32 << 10;
 
 #[derive(Debug, Error)]
@@ -134,10 +136,17 @@ pub async fn connect_tcp(address: SocketAddr) -> io::Result<TcpStream> {
 /// Limits the segments in both directions, so that connections also work on a narrow path that
 /// sends no ICMP. Also limits the unsent bytes. Must be called before the socket connects or
 /// listens.
+#[cfg(target_os = "linux")]
 pub fn limit_segments(socket: &TcpSocket) -> io::Result<()> {
     let socket = socket2::SockRef::from(socket);
     socket.set_tcp_notsent_lowat(MAX_UNSENT)?;
     socket.set_tcp_mss(MAX_SEGMENT)
+}
+
+/// Before a connection, macOS refuses a segment size above its default of 512 bytes.
+#[cfg(not(target_os = "linux"))]
+pub fn limit_segments(_: &TcpSocket) -> io::Result<()> {
+    Ok(())
 }
 
 /// Returns readable messages for Weft's own reasons to reject a certificate, which rustls would

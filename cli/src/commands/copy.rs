@@ -86,7 +86,7 @@ fn failed(path: &str) -> impl Fn(io::Error) -> Status + '_ {
 }
 
 fn is_directory(path: &str, mode: u32) -> Result<bool, Status> {
-    match mode & S_IFMT {
+    match mode as nix::libc::mode_t & S_IFMT {
         S_IFDIR => Ok(true),
         S_IFREG | S_IFLNK => Ok(false),
         _ => Err(Status::invalid_argument(format!("{path:?} is neither a file nor a directory"))),

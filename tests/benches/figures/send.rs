@@ -19,7 +19,8 @@ pub fn run(bench: &Bench) {
     lab.found(1, 1);
     let (host, dir, weft) = (lab.host(1), lab.dir().display(), image::release());
     // In the place of ssh, this counts all that the client writes.
-    let ssh = format!("#!/bin/sh\ntee {dir}/sent | {} system dial-stdio", weft.display());
+    let ssh =
+        format!("#!/bin/sh\n[ $1 = -G ] || tee {dir}/sent | {} system dial-stdio", weft.display());
     fs::write(lab.dir().join("ssh"), ssh).expect("the lab is writable");
     let layer =
         |size, name| format!("head -c {size}MB /dev/urandom >data; tar -cf {name} data; rm data");

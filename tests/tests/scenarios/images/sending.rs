@@ -24,7 +24,7 @@ impl<'a> Laptop<'a> {
             r#"mkdir -p {home}/bin {home}/lib; cd {home}
             for tool in buildah umoci; do ln -s $(command -v $tool) bin; done
             /bin/busybox --install -s bin; ln -s {} bin/weft
-            printf '#!/bin/sh\nexec sh -c "$4"' >bin/ssh; chmod +x bin/ssh"#,
+            printf '#!/bin/sh\n[ $1 = -G ] && exit; for last; do :; done; exec sh -c "$last"' >bin/ssh; chmod +x bin/ssh"#,
             weft.display()
         ))
         .ok();
