@@ -23,8 +23,8 @@ const PARTS: &[(&str, &str)] = &[
     ("neighbours", "ip neigh show nud permanent; ip -6 neigh show nud permanent"),
     (
         "nftables",
-        // Like counters, the sets of probes record traffic.
-        "nft list ruleset | sed -E '/set probes[46] /,/^\\t}/d; s/counter packets [0-9]+ bytes [0-9]+/counter/; s/ expires [0-9a-z]+//g'",
+        // Like counters, the sets of probes and flows record traffic.
+        "nft list ruleset | sed -E '/set (probes|passed|denied|asked)[46] /,/^\\t}/d; s/counter packets [0-9]+ bytes [0-9]+/counter/; s/ expires [0-9a-z]+//g'",
     ),
 ];
 

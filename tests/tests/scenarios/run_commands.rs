@@ -131,7 +131,7 @@ fn prune_obeys_filters_and_contexts_select_the_daemon() {
         test $(left drop) = 0; test $(left keep) = 3
 
         # Stands for ssh: runs the remote command here.
-        printf '#!/bin/sh\necho "$3" >login; exec sh -c "$4"\n' >ssh; chmod +x ssh
+        printf '#!/bin/sh\n[ $1 = -G ] && exit; shift $(($# - 2)); echo "$1" >login; exec sh -c "$2"\n' >ssh; chmod +x ssh
         weft context create far --docker host=ssh://me@far.invalid${WEFT_HOST#unix://}
         weft context use far; weft ps; test ! -e login
         unset WEFT_HOST

@@ -19,7 +19,7 @@ use weft_overlay::{
     Dataplane, Reconciler, ReconcilerError,
     kernel::{KernelError, traffic::TrafficSets},
 };
-use weft_proto::{file::blocking, v1};
+use weft_proto::v1;
 
 use self::{
     answers::Answers,
@@ -77,10 +77,10 @@ impl Traffic {
     }
 
     /// Takes new assignments, before the kernel has them.
-    pub(crate) fn follow(&self, next: &Arc<Assignments>) {
-        blocking(|| {
+    pub(crate) async fn follow(self: Arc<Self>, next: Arc<Assignments>) {
+        let _ = tokio::task::spawn_blocking(move || {
             let mut counting = lock(&self.counting);
-            if Arc::ptr_eq(&counting.assignments, next) {
+            if Arc::ptr_eq(&counting.assignments, &next) {
                 return;
             }
             let gone =
@@ -96,9 +96,10 @@ impl Traffic {
                     counting.record.save();
                 }
             }
-            counting.assignments = Arc::clone(next);
-            counting.record.belongs_to(next, SystemTime::now());
-        });
+            counting.record.belongs_to(&next, SystemTime::now());
+            counting.assignments = next;
+        })
+        .await;
     }
 
     /// Opens what tasks have resolved already, before the kernel restricts them.

@@ -95,7 +95,7 @@ impl<K: HostKernel> Loop<K> {
                 faults.follow(&seen.assignments, &indexed, &desired).await;
             }
             if let Some(traffic) = self.kernel.traffic() {
-                traffic.follow(&seen.assignments);
+                traffic.follow(Arc::clone(&seen.assignments)).await;
             }
             let unchanged = settled.take().filter(|settled| settled.desired == desired);
             let known =
