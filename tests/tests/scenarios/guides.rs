@@ -7,8 +7,15 @@ use weft_tests::{Lab, Laptop, TIMEOUT, eventually};
 
 /// Runs the commands below a heading, and compares their output with the page. `...` is any text.
 pub fn follow(laptop: &Laptop, page: &str, heading: &str) {
-    let section = page.split_once(heading).unwrap().1.split("\n## ").next().unwrap();
-    let blocks = section.split("```console").skip(1).map(|it| it.split("```").next().unwrap());
+    let section = page
+        .split_once(heading)
+        .expect("the page has the heading")
+        .1
+        .split("\n## ")
+        .next()
+        .expect("a section");
+    let blocks =
+        section.split("```console").skip(1).map(|it| it.split("```").next().expect("a block"));
     let steps = Vec::from_iter(blocks.flat_map(|it| it.split("\n$ ").skip(1)));
     assert!(!steps.is_empty());
     for step in steps {
@@ -16,7 +23,7 @@ pub fn follow(laptop: &Laptop, page: &str, heading: &str) {
         let squeezed = |text: &str| String::from_iter(text.split_whitespace());
         let pattern =
             Regex::new(&format!("^{}$", regex::escape(&squeezed(shown)).replace(r"\.\.\.", ".*")))
-                .unwrap();
+                .expect("a valid pattern");
         let not = if shown.starts_with("error") { "!" } else { "" };
         let run = || {
             let printed = laptop

@@ -23,11 +23,7 @@ fn each_write_is_recorded_once_although_the_leader_dies() {
         call!(
             client,
             "create",
-            secrets.create(v1::CreateSecretRequest {
-                spec: Some(spec),
-                request_id: request_id(),
-                ..Default::default()
-            })
+            secrets.create(v1::CreateSecretRequest { spec: Some(spec), request_id: request_id() })
         )
         .unwrap();
     };

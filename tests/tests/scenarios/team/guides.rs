@@ -17,13 +17,13 @@ use crate::guides::follow;
 /// Returns the requests to the webhook, and a listener that never answers.
 fn receivers(lab: &Lab) -> (mpsc::Receiver<String>, TcpListener) {
     let [hook, deaf] = inside(lab.outside_pid(), || {
-        [9000, 9001].map(|port| TcpListener::bind(("10.99.0.254", port)).unwrap())
+        [9000, 9001].map(|port| TcpListener::bind(("10.99.0.254", port)).expect("a free port"))
     });
     let (sender, requests) = mpsc::channel();
     thread::spawn(move || {
         for mut stream in hook.incoming().flatten() {
             let mut text = String::new();
-            stream.set_read_timeout(Some(Duration::from_millis(500))).unwrap();
+            stream.set_read_timeout(Some(Duration::from_millis(500))).expect("a valid timeout");
             let _ = stream.peek(&mut [0]).and_then(|_| stream.read_to_string(&mut text));
             if !text.is_empty() && stream.write_all(b"HTTP/1.1 204 OK\r\n\r\n").is_ok() {
                 let _ = sender.send(text);

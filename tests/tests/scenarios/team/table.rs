@@ -96,12 +96,12 @@ async fn call(
     request: DynamicMessage,
 ) -> (Code, String) {
     let (mut grpc, mut said) = (Grpc::new(channel.clone()), Vec::new());
-    grpc.ready().await.unwrap();
+    grpc.ready().await.expect("a channel");
     let read = async {
         let mut answers = grpc
             .server_streaming(
                 tonic::Request::new(request.encode_to_vec()),
-                path(method).parse().unwrap(),
+                path(method).parse().expect("a valid path"),
                 Raw,
             )
             .await?
@@ -141,7 +141,7 @@ fn deploy(lab: &Lab, image: &str, stack: &str, word: &str) -> Vec<String> {
     let (host, path) = (lab.host(1), lab.dir().join("stack.json"));
     fs::write(&path, file.to_string())
         .and_then(|()| fs::write(lab.dir().join(word), word))
-        .unwrap();
+        .expect("the lab is writable");
     host.cli(&format!("stack deploy -c {} {stack}", path.display())).ok();
     host.cli(&format!("route create -d --no-tls {word}.test {stack}_web:80")).ok();
     host.eventually("the task with the route runs", 60, |it| {
@@ -169,18 +169,20 @@ fn deploy(lab: &Lab, image: &str, stack: &str, word: &str) -> Vec<String> {
 
 /// Returns the methods that have succeeded, and those that have shown the marker.
 fn call_all(lab: &Lab, key: &str, names: &[String]) -> [BTreeSet<String>; 2] {
-    let pool = DescriptorPool::decode(weft_proto::v1::FILE_DESCRIPTOR_SET).unwrap();
+    let pool = DescriptorPool::decode(weft_proto::v1::FILE_DESCRIPTOR_SET).expect("a valid schema");
     let mut methods = Vec::from_iter(pool.services().flat_map(|it| Vec::from_iter(it.methods())));
     methods.sort_by_key(|it| {
         ["Remove", "Stop", "Kill", "Deploy", "Update", "Rollback"].contains(&it.name())
     });
     let all = async {
         let (_, identity) =
-            weft_client::login::with_token("login", &key.parse().unwrap(), true).await.unwrap();
+            weft_client::login::with_token("login", &key.parse().expect("a key"), true)
+                .await
+                .expect("the key is valid");
         // A follower, so that forwarded calls are covered.
         let channel = weft_identity::channel(
             &weft_identity::LiveIdentity::new(identity),
-            &"10.99.0.2:2377".parse().unwrap(),
+            &"10.99.0.2:2377".parse().expect("an address"),
         );
         let [mut done, mut shown] = [BTreeSet::new(), BTreeSet::new()];
         for method in &methods {
@@ -205,7 +207,11 @@ fn call_all(lab: &Lab, key: &str, names: &[String]) -> [BTreeSet<String>; 2] {
         [done, shown]
     };
     inside(lab.outside_pid(), || {
-        tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(all)
+        tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .expect("a runtime")
+            .block_on(all)
     })
 }
 
