@@ -5,9 +5,9 @@ use std::{
     time::Instant,
 };
 
-use weft_tests::inside;
+use weft_tests::{Lab, inside};
 
-use crate::{figure::Bench, flow, report::Row, stats::Sample, stream};
+use crate::{figure::Bench, flow, image, ours::Ours, report::Row, stats::Sample, stream};
 
 const RUNS: usize = 101;
 const PORT: u16 = 7;
@@ -20,12 +20,10 @@ fn rate(count: u32, mut work: impl FnMut() -> std::io::Result<()>) -> f64 {
 }
 
 pub fn run(bench: &Bench) {
-    let clusters = ["bench-counted", "bench-uncounted"].map(|name| bench.ours(name, 1, 1));
-    for host in clusters[1].lab().hosts() {
-        host.stop();
-        host.start_with(&["--flows=false"]);
-        host.wait_until_ready();
-    }
+    let uncounted =
+        Ours::daemons_in(image::release(), Lab::new("bench-uncounted", 2), &["--flows=false"]);
+    uncounted.join(1);
+    let clusters = [bench.ours("bench-counted", 1, 1), Box::new(uncounted)];
     let streams = clusters.each_ref().map(|it| flow::prepare(&**it, 0));
     let bulk = stream::compare(&streams.each_ref());
     let ends = clusters.each_ref().map(|it| {

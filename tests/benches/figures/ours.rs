@@ -14,12 +14,13 @@ pub struct Ours {
     daemons: RefCell<BTreeMap<usize, Child>>,
     lab: Lab,
     program: PathBuf,
+    flags: &'static [&'static str],
 }
 
 impl Ours {
     /// Creates a cluster on the hosts of a lab, on which nothing runs yet. The first are its managers.
     pub fn joined(program: PathBuf, lab: Lab, managers: usize) -> Self {
-        let ours = Self::daemons_in(program, lab);
+        let ours = Self::daemons_in(program, lab, &[]);
         ours.join(managers);
         ours
     }
@@ -39,13 +40,13 @@ impl Ours {
 
     /// Starts a daemon on each host, without a cluster.
     pub fn started(name: &str, hosts: usize) -> Self {
-        Self::daemons_in(image::release(), Lab::new(name, hosts))
+        Self::daemons_in(image::release(), Lab::new(name, hosts), &[])
     }
 
-    fn daemons_in(program: PathBuf, lab: Lab) -> Self {
+    pub fn daemons_in(program: PathBuf, lab: Lab, flags: &'static [&'static str]) -> Self {
         image::make(&lab);
         let hosts = lab.hosts().count();
-        let ours = Self { daemons: RefCell::default(), lab, program };
+        let ours = Self { daemons: RefCell::default(), lab, program, flags };
         for host in 1..=hosts {
             let child = ours.daemon(host);
             ours.daemons.borrow_mut().insert(host, child);
@@ -79,7 +80,7 @@ impl Ours {
             "--node-name",
             &name,
         ];
-        spawn_logged(host, &argv)
+        spawn_logged(host, &[&argv[..], self.flags].concat())
     }
 }
 
