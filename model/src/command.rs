@@ -48,7 +48,7 @@ pub struct Proposal {
     /// Time on the leader's clock.
     pub now: Time,
     pub commands: Vec<Command>,
-    /// It raises no level: a release before 0.4.0 skips it, and gets the same state.
+    /// The note raises no level: a release before 0.4.0 skips it, and gets the same state.
     #[serde(default, skip_serializing_if = "is_default")]
     pub note: Option<Arc<Note>>,
 }

@@ -79,7 +79,7 @@ impl Grant {
     }
 }
 
-/// Who has asked for an entry of the log, and what it changes. It has no values of settings.
+/// The actor and the changes of an entry of the log, without values of settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Note {
     pub actor: String,

@@ -122,7 +122,7 @@ struct OpenWatch {
     bookmarks: bool,
     /// Whether the last message was an error.
     ended: bool,
-    /// What the client was last told about each manager.
+    /// The status of each manager that the client has last received.
     managers: BTreeMap<NodeId, ManagerStatus>,
 }
 

@@ -85,7 +85,7 @@ pub struct Rule {
     pub users: Users,
 }
 
-/// What a user with a grant needs for a method.
+/// The right that a user with a grant needs for a method.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Users {
     Closed,

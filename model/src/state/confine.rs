@@ -1,4 +1,4 @@
-//! What a user with a grant may put into a spec, and what is added to it.
+//! The settings that are refused to users with a grant, and the limits added to their specs.
 //!
 //! The specs are taken apart without `..`, so that a new field does not compile until it is judged.
 

@@ -132,7 +132,7 @@ impl<'a> Judge<'a> {
         users.try_for_each(|it| self.service(it.id).map(drop))
     }
 
-    /// What an administrator has given to the `present` spec needs no grant.
+    /// Checks a spec against the grant. Settings that the `present` spec has already need none.
     fn spec(&self, spec: &ServiceSpec, present: Option<&ServiceSpec>) -> Verdict {
         let ServiceSpec {
             labels,
