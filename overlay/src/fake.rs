@@ -237,6 +237,9 @@ impl Kernel for FakeKernel {
             {
                 put(objects, Object::Wire(config));
             }
+            if let (Some(objects), Some(_)) = (&mut objects, &host.events) {
+                objects.retain(|key, _| key.is_always_read());
+            }
             seen.state.namespaces.extend(objects.map(|objects| (Netns::Host, objects)));
             let inside = self.state.namespaces.get(&Netns::Tunnel);
             let inside = inside.map(|all| visible(all, |_, _| true, &host.tunnel));

@@ -161,6 +161,11 @@ pub fn is_stub(name: &str) -> bool {
     is_derived(name) && (name.starts_with("wp") || name.starts_with("wq"))
 }
 
+/// Returns whether [`veth`] can return this name.
+pub fn is_veth(name: &str) -> bool {
+    is_derived(name) && name.starts_with("wv")
+}
+
 /// Returns the temporary name of an interface of a sandbox, until it gets its own.
 pub fn temporary_ifname(sandbox: &str, ifname: &str) -> String {
     let hash = stable_hash(format!("{sandbox}\0{ifname}").as_bytes()) >> 12;

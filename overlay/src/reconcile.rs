@@ -3,26 +3,26 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::sync::Arc;
 
-use crate::compile::{
-    Facts, SandboxInputs, Wanted, host_links, host_parameters, inside, linked_to, outside,
-    sandbox_inputs, switches, tunnel_parameters, vip, without_switches,
-};
-use crate::dataplane::{Dataplane, NetnsRef, SilentTask};
-use crate::kernel::state::{self, Flows, Integrity, Key, Netns, Object, Op, Table, Verb};
-use crate::kernel::{HostLook, Kernel, KernelError, Look, Observation, SandboxLook};
+use crate::compile::{Facts, SandboxInputs, Wanted, sandbox_inputs};
+use crate::dataplane::{Dataplane, SilentTask};
+use crate::kernel::state::{self, Flows, Netns, Object, Op, Verb};
+use crate::kernel::{HostEvents, HostLook, Kernel, Look, watch::Changed};
 use crate::plan::{lost_connections, plan};
 
 mod administered;
 mod baseline;
 mod known_vips;
+mod look;
 mod on_demand;
 mod report;
 mod service;
 
 use administered::Administered;
 use baseline::Baseline;
-use known_vips::KnownVips;
+use known_vips::{KnownVips, VipChange};
+use look::Comparison;
 use on_demand::UsedAddresses;
 use report::affected;
 
@@ -33,24 +33,27 @@ pub use service::{Changes, Reconciler, ReconcilerError};
 /// Attempts of one call if operations fail. `EEXIST` and `ENOENT` are no failures if the next look
 /// agrees, and what depends on a failed operation is tried again.
 const ROUNDS: u32 = 2;
+/// Sandboxes in a [`Scope::Slice`].
+const SLICE: usize = 4;
+/// Length of [`Report::executed`] from which operations on VIPs are left out of it.
+const EXECUTED_MAX: usize = 4096;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Scope {
     /// Everything, kernel parameters included.
     Full,
+    /// Like `Full` for the host and for the next few sandboxes in turn, and like `Changed` for the others.
+    Slice,
     /// The host, and sandboxes that are named here, whose desired state changed, or whose port is
     /// not in order.
     Changed(BTreeSet<String>),
 }
 
-/// How much of a sandbox is read from the kernel.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Depth {
-    /// Only VIPs have changed, and what the sandbox has is known. Each change of a task concerns all
-    /// sandboxes of its networks in this way.
-    Nothing,
-    Objects,
-    Parameters,
+impl Scope {
+    /// Returns whether objects are read although nothing suggests that they have changed.
+    pub fn verifies(&self) -> bool {
+        !matches!(self, Self::Changed(_))
+    }
 }
 
 /// Reconciles one kernel. It remembers only what was settled, and a new one finds that out by
@@ -65,8 +68,13 @@ pub struct KernelReconciler<K> {
     known_vips: KnownVips,
     used: UsedAddresses,
     administered: Administered,
-    /// Sandboxes to observe next time, although their tables have not changed.
+    /// Sandboxes to observe next time.
     touched: BTreeSet<String>,
+    /// All that the kernel has reported about the host since the last reconciliation, if known.
+    events: Option<HostEvents>,
+    /// Sandboxes that this reconciliation verifies, and the last one of the latest slice.
+    slice: BTreeSet<String>,
+    cursor: String,
     /// Unreachable tasks whose connections have been ended.
     lost: BTreeSet<SilentTask>,
 }
@@ -80,6 +88,9 @@ impl<K: Kernel> KernelReconciler<K> {
             kernel,
             settled,
             baseline: None,
+            events: None,
+            slice: BTreeSet::new(),
+            cursor: String::new(),
             unfinished,
             known_vips,
             used,
@@ -89,10 +100,12 @@ impl<K: Kernel> KernelReconciler<K> {
         }
     }
 
-    /// Includes sandboxes in the next reconciliation, because something other than their nftables
-    /// tables may have changed.
-    pub fn touch(&mut self, sandboxes: BTreeSet<String>) {
-        self.touched.extend(sandboxes);
+    /// Takes the kernel's notifications since the last reconciliation. Without them, the next one
+    /// reads the whole host.
+    pub fn notify(&mut self, changed: Changed) {
+        self.known_vips.retain(|key| !changed.in_nftables.contains(key));
+        self.touched.extend(changed.in_nftables.into_iter().chain(changed.otherwise));
+        self.events = (!changed.whole_host).then_some(changed.in_host);
     }
 
     pub fn kernel(&mut self) -> &mut K {
@@ -106,48 +119,62 @@ impl<K: Kernel> KernelReconciler<K> {
         completeness: Completeness,
         scope: &Scope,
     ) -> Report {
-        let desired = &*self.used.narrow(desired, &mut self.kernel);
+        self.reconcile_shared(&Arc::new(desired.clone()), completeness, scope)
+    }
+
+    fn reconcile_shared(
+        &mut self,
+        desired: &Arc<Dataplane>,
+        completeness: Completeness,
+        scope: &Scope,
+    ) -> Report {
+        let narrowed = self.used.narrow(desired, &mut self.kernel);
+        let desired = &*narrowed;
         let mut report = Report::default();
         let mut left = ROUNDS;
         let mut opened = false;
-        let (mut baseline, mut applied) = (self.baseline.take(), None);
+        let mut facts = Facts::default();
         self.unfinished.extend(lost_connections(desired, &mut self.lost));
         // An incomplete state leaves unknown elements in place.
         let is_complete = completeness == Completeness::Complete;
-        self.known_vips.retain(|key| {
-            is_complete && matches!(scope, Scope::Changed(named) if !named.contains(key))
-        });
+        self.events.take_if(|_| !is_complete || scope.verifies());
+        self.slice =
+            if *scope == Scope::Slice { self.next_slice(desired) } else { BTreeSet::new() };
+        if let Scope::Changed(named) = scope {
+            self.known_vips.retain(|key| !named.contains(key));
+            self.touched.extend(named.iter().cloned());
+        }
+        self.known_vips
+            .retain(|key| is_complete && *scope != Scope::Full && !self.slice.contains(key));
+        if is_complete {
+            let unknown = desired.sandboxes.keys().filter(|key| !self.known_vips.has_record(key));
+            self.touched.extend(unknown.cloned());
+        }
         while left > 0 {
-            let Some((wanted, seen)) = self.look(desired, scope, &mut report) else {
+            let Some(Comparison { wanted, seen, drift, vips }) =
+                self.look(desired, scope, &mut report)
+            else {
                 return report;
             };
             report.refused = wanted.refused.clone();
-            let namespaces: BTreeSet<Netns> = seen.state.namespaces.keys().cloned().collect();
+            facts = seen.facts;
+            let mut namespaces: BTreeSet<Netns> = seen.state.namespaces.keys().cloned().collect();
+            namespaces.extend(vips.keys().cloned().map(Netns::Sandbox));
             let blocks = if is_complete {
                 Vec::new()
             } else {
                 on_demand::stale_blocks(desired, &seen.state)
             };
-            // Later attempts also see the effects of the first.
-            let drift = baseline.take().map(|it| it.drift(&self.settled, desired, &seen));
-            let wanted = &*applied.insert(wanted);
-            let mut ops = plan(wanted, seen.state, completeness);
-            if let Some(drift) = drift {
-                report.repaired =
-                    ops.iter().filter(|op| drift.is_repaired_by(op)).cloned().collect();
-            }
+            let mut ops = plan(&wanted, seen.state, completeness);
+            report.repaired.extend(ops.iter().filter(|op| drift.is_repaired_by(op)).cloned());
             ops.extend(blocks);
             ops.append(&mut self.unfinished);
-            if ops.is_empty() {
-                report.failed.clear();
-                report.affected.clear();
-                self.remember(desired, &namespaces, seen.facts, &report, completeness);
-                break;
-            }
             let opens = ops.iter().any(opens_namespace)
                 || seen.facts.big_tcp.is_undecided() && ops.iter().any(adds_vxlan);
             report.failed = self.apply(&ops);
-            report.affected = affected(&report.failed, wanted);
+            report.affected = affected(&report.failed, &wanted);
+            report.executed.extend(ops);
+            self.change_vips(vips, completeness, &mut report);
             // A later attempt at direct connections might end those of a node that is back.
             let unseen = |failure: &&Failure| match failure.op.object {
                 Object::Flows(flows) => !matches!(flows, Flows::Direct { .. }),
@@ -155,8 +182,7 @@ impl<K: Kernel> KernelReconciler<K> {
             };
             self.unfinished
                 .extend(report.failed.iter().filter(unseen).map(|failure| failure.op.clone()));
-            report.executed.extend(ops);
-            self.remember(desired, &namespaces, seen.facts, &report, completeness);
+            self.remember(desired, &namespaces, facts, &report, completeness);
             // What depends on a new namespace or device is planned once that can be observed.
             if opens && !opened {
                 opened = true;
@@ -167,8 +193,11 @@ impl<K: Kernel> KernelReconciler<K> {
                 break;
             }
         }
-        self.baseline =
-            applied.filter(|_| report.is_settled()).map(|it| Baseline::new(it.state, completeness));
+        self.baseline = report.is_settled().then(|| Baseline {
+            desired: Arc::clone(&narrowed),
+            facts,
+            is_complete,
+        });
         self.touched.clear();
         if is_complete {
             self.known_vips.retain(|key| desired.sandboxes.contains_key(key));
@@ -225,7 +254,7 @@ impl<K: Kernel> KernelReconciler<K> {
     }
 
     fn apply(&mut self, ops: &[Op]) -> Vec<Failure> {
-        let results = self.kernel.execute(ops);
+        let results = if ops.is_empty() { Vec::new() } else { self.kernel.execute(ops) };
         let failures = ops
             .iter()
             .zip(results)
@@ -233,133 +262,28 @@ impl<K: Kernel> KernelReconciler<K> {
         failures.collect()
     }
 
-    /// Observes the host, then the sandboxes that need it.
-    fn look(
+    /// Plans and applies the VIPs of one sandbox after the other.
+    fn change_vips(
         &mut self,
-        desired: &Dataplane,
-        scope: &Scope,
+        changes: BTreeMap<String, VipChange>,
+        completeness: Completeness,
         report: &mut Report,
-    ) -> Option<(Wanted, Observation)> {
-        let underlay = desired.underlay.as_ref();
-        let sysctls = host_parameters(desired);
-        let host = Some(HostLook {
-            vtep: underlay.map(|underlay| underlay.vtep),
-            members: underlay.map(|underlay| underlay.members.clone()).unwrap_or_default(),
-            links: host_links(desired),
-            sysctls,
-            switches: switches(desired),
-            tunnel: tunnel_parameters(desired),
-            thorough: *scope == Scope::Full,
-        });
-        let mut seen = self.kernel.observe(&Look { host, sandboxes: BTreeMap::new() });
-        report.unreachable = seen.errors.clone();
-        if !seen.state.namespaces.contains_key(&Netns::Host) {
-            return None;
-        }
-        report.foreign_drop = seen.facts.foreign_drop && !desired.networks.is_empty();
-        report.underlay_mtu = seen.facts.underlay_mtu;
-        let mut wanted = outside(desired, seen.facts);
-        if let Some(error) = &seen.switch_error {
-            without_switches(&mut wanted, desired, &error.to_string());
-        }
-        for (key, depth) in self.sandboxes_to_see(desired, &wanted, &seen, scope) {
-            if let Err(error) = self.look_inside(desired, &key, depth, &mut wanted, &mut seen) {
-                report.unreachable.insert(Some(key), error);
+    ) {
+        for (key, change) in changes {
+            let ops = change.plan(&key, completeness);
+            report.failed.extend(self.apply(&ops));
+            if report.executed.len() < EXECUTED_MAX {
+                report.executed.extend(ops);
             }
         }
-        Some((wanted, seen))
     }
 
-    /// Adds the desired and the observed objects of one sandbox. Both leave out the VIPs that are known to be right.
-    fn look_inside(
-        &mut self,
-        desired: &Dataplane,
-        key: &str,
-        depth: Depth,
-        wanted: &mut Wanted,
-        seen: &mut Observation,
-    ) -> Result<(), KernelError> {
-        let (sandbox, netns) = (desired.sandboxes.get(key), Netns::Sandbox(key.to_owned()));
-        let (facts, known) = (seen.facts, self.known_vips.difference(key, sandbox));
-        let all = sandbox.map(|sandbox| &*sandbox.vips);
-        if let Some(vips) = known.as_ref().map(|known| &known.wanted).or(all) {
-            inside(wanted, desired, key, vips, facts);
-        }
-        if let (Depth::Nothing, Some(known), Some(settled)) = (depth, &known, self.settled.get(key))
-            && let Some(objects) = wanted.state.namespaces.get(&netns)
-        {
-            let mut objects = settled.present(objects);
-            vip::compile(&mut objects, key, &known.present);
-            seen.state.namespaces.insert(netns, objects);
-            return Ok(());
-        }
-        let parameters = depth == Depth::Parameters;
-        let mut look = sandbox_look(wanted, key, sandbox.map(|it| it.netns.clone()), parameters);
-        look.known_sets = if known.is_some() { &vip::SETS } else { &[] };
-        let look = Look { host: None, sandboxes: [(key.to_owned(), look)].into() };
-        let mut within = self.kernel.observe(&look);
-        let Some(mut objects) = within.state.namespaces.remove(&netns) else {
-            return within.errors.into_values().next().map_or(Ok(()), Err);
-        };
-        let table = objects.get(&Key::Table(Table::Sandbox));
-        let is_intact = matches!(table, Some(Object::Table(_, Integrity::Intact)));
-        match (known, all) {
-            (Some(known), _) if is_intact => vip::compile(&mut objects, key, &known.present),
-            (None, Some(_)) if is_intact => {
-                let want = wanted.state.namespaces.entry(netns.clone()).or_default();
-                known_vips::omit_if_equal(want, &mut objects);
-            }
-            // A missing or damaged table is written anew.
-            (Some(_), Some(all)) => inside(wanted, desired, key, all, facts),
-            _ => {}
-        }
-        if (desired.administered.contains(key) || self.administered.contains(key))
-            && let Some(want) = wanted.state.namespaces.get(&netns)
-        {
-            self.administered.hide_changes(key, want, &mut objects);
-        }
-        seen.state.namespaces.insert(netns, objects);
-        Ok(())
-    }
-
-    /// Selects the sandboxes to plan.
-    fn sandboxes_to_see(
-        &self,
-        desired: &Dataplane,
-        wanted: &Wanted,
-        seen: &Observation,
-        scope: &Scope,
-    ) -> BTreeMap<String, Depth> {
-        let missing_outer_ends = missing_outer_ends(wanted, seen);
-        let mut looks = BTreeMap::new();
-        let depth = |key: &String| {
-            let (Scope::Changed(named), Some(settled)) = (scope, self.settled.get(key)) else {
-                return Some(Depth::Parameters);
-            };
-            let inputs = sandbox_inputs(desired, key, seen.facts)?;
-            let is_same = *settled == inputs;
-            if !is_same && !settled.differs_only_in_vips(inputs) {
-                Some(Depth::Parameters)
-            } else if [named, &self.touched, &missing_outer_ends].iter().any(|it| it.contains(key))
-            {
-                Some(Depth::Objects)
-            } else {
-                (!is_same).then_some(Depth::Nothing)
-            }
-        };
-        for key in desired.sandboxes.keys() {
-            // A point-to-point link is observed at both ends or not at all.
-            let own = depth(key);
-            let is_linked =
-                linked_to(key, desired).any(|other| own.or_else(|| depth(other)).is_some());
-            looks.extend(own.max(is_linked.then_some(Depth::Objects)).map(|it| (key.clone(), it)));
-        }
-        for key in self.kernel.held() {
-            if !desired.sandboxes.contains_key(&key) {
-                looks.insert(key, Depth::Objects);
-            }
-        }
-        looks
+    /// Selects the sandboxes after those of the previous slice.
+    fn next_slice(&mut self, desired: &Dataplane) -> BTreeSet<String> {
+        let (checked, waiting): (Vec<_>, Vec<_>) =
+            desired.sandboxes.keys().partition(|key| **key <= self.cursor);
+        let slice = waiting.into_iter().chain(checked).take(SLICE);
+        slice.inspect(|key| self.cursor.clone_from(key)).cloned().collect()
     }
 
     /// Records which sandboxes were observed and had no failure.
@@ -399,31 +323,4 @@ fn opens_namespace(op: &Op) -> bool {
 fn adds_vxlan(op: &Op) -> bool {
     op.verb == Verb::Add
         && matches!(&op.object, Object::Link(_, link) if matches!(link.kind, state::LinkKind::Vxlan { .. }))
-}
-
-fn sandbox_look(
-    wanted: &Wanted,
-    key: &str,
-    netns: Option<NetnsRef>,
-    parameters: bool,
-) -> SandboxLook {
-    let objects = wanted.state.namespaces.get(&Netns::Sandbox(key.to_owned()));
-    let links =
-        objects.map(|objects| state::links(objects).map(|(name, _)| name.clone()).collect());
-    let sysctls = objects.filter(|_| parameters).map(state::parameters);
-    let (links, sysctls) = (links.unwrap_or_default(), sysctls.unwrap_or_default());
-    SandboxLook { netns, links, sysctls, known_sets: &[] }
-}
-
-fn missing_outer_ends(wanted: &Wanted, seen: &Observation) -> BTreeSet<String> {
-    let host = seen.state.namespaces.get(&Netns::Host);
-    let missing = |name: &String| {
-        host.and_then(|host| state::link(host, name)).is_none_or(|link| {
-            let desired_link =
-                wanted.state.namespaces.get(&Netns::Host).and_then(|host| state::link(host, name));
-            desired_link.is_some_and(|desired_link| desired_link.kind != link.kind)
-        })
-    };
-    let pairs = wanted.pairs.iter().filter(|(name, _)| missing(name));
-    pairs.map(|(_, end)| end.sandbox.clone()).collect()
 }

@@ -6,21 +6,21 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use ipnet::IpNet;
 use weft_model::spec::rules::{RulePeer, UsedPort, guarded_prefixes};
 
-use super::{Wanted, address_in, by_family, element};
+use super::{Focus, Wanted, address_in, by_family, element};
 use crate::dataplane::Dataplane;
 use crate::kernel::state::{Field, Object, Objects, Set, put};
 
 /// Allowed destinations by port; `None` for all ports.
 type Open = BTreeMap<UsedPort, Vec<IpNet>>;
 
-pub(super) fn compile(host: &mut Objects, dataplane: &Dataplane) {
-    for &address in &dataplane.counted {
+pub(super) fn compile(host: &mut Objects, dataplane: &Dataplane, focus: &Focus) {
+    for &address in dataplane.counted.iter().filter(|it| focus.has_address(it)) {
         put(host, address_in(address, Set::Counted4, Set::Counted6));
         put(host, address_in(address, Set::CountedOut4, Set::CountedOut6));
     }
     let everything = [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()]
         .map(|it| IpNet::new_assert(it, 0));
-    for (&from, rules) in &dataplane.restricted {
+    for (&from, rules) in dataplane.restricted.iter().filter(|(from, _)| focus.has_address(from)) {
         let (mut nodes, mut outside) = (Open::new(), Open::new());
         for (peer, port) in rules.iter().flat_map(|it| it.ports.each().map(|port| (&it.peer, port)))
         {

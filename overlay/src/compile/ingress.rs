@@ -8,7 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use ipnet::IpNet;
 
-use super::{address_in, by_family, element, entry, put_all, vip};
+use super::{Focus, address_in, by_family, element, entry, put_all, vip};
 use crate::dataplane::{BalancedPort, Dataplane, IngressNetwork, Network, Port, Protocol};
 use crate::kernel::state::{
     Family, Field, Object, Objects, Route, Rule, RuleAction, RuleMatch, Set, put,
@@ -16,7 +16,7 @@ use crate::kernel::state::{
 use crate::names::{self, ENTRY_MARK, ENTRY_PRIORITY, SLOTS, mac_for, stable_hash};
 
 /// Adds the objects in the host.
-pub(super) fn compile(host: &mut Objects, dataplane: &Dataplane) {
+pub(super) fn compile(host: &mut Objects, dataplane: &Dataplane, focus: &Focus) {
     let ingress = &dataplane.ingress;
     for (key, network) in &ingress.networks {
         put(host, element(Set::IngressBridges, vec![Field::Name(names::bridge(*key))]));
@@ -25,7 +25,7 @@ pub(super) fn compile(host: &mut Objects, dataplane: &Dataplane) {
         }
     }
     put_all(host, ingress.proxied.map(|address| element(Set::Proxied, vec![address.into()])));
-    for (mac, service) in &ingress.replicas {
+    for (mac, service) in ingress.replicas.iter().filter(|(mac, _)| focus.has_member(mac, &[])) {
         put(host, entry(Set::Replicas, vec![Field::Mac(*mac)], vec![Field::Number(*service)]));
     }
     for &task in &ingress.draining {
@@ -33,6 +33,11 @@ pub(super) fn compile(host: &mut Objects, dataplane: &Dataplane) {
     }
     let node = dataplane.underlay.as_ref().map(|underlay| underlay.vtep);
     for (&(protocol, number), port) in &ingress.ports {
+        if !focus.has_port(protocol, number)
+            && !port.backends.iter().any(|task| focus.has_address(&task.ip()))
+        {
+            continue;
+        }
         let key = [Field::Protocol(protocol.number()), Field::Port(number)];
         if !dataplane.host.respects_firewall && !port.proxy_protocol {
             put_all(host, port.addresses.iter().map(|address| listener(*address, &key)));

@@ -12,6 +12,7 @@ use crate::mtu;
 
 mod device;
 mod egress;
+mod focus;
 mod forwarding;
 mod host;
 mod ingress;
@@ -27,6 +28,7 @@ mod unrouted;
 pub(crate) mod vip;
 
 pub use crate::kernel::Facts;
+pub(crate) use focus::Focus;
 
 /// Desired kernel state, with the dependencies between links and sandboxes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -65,15 +67,16 @@ pub struct InnerEnd {
 /// Attachments to networks that are not in `dataplane` are skipped: those networks are not known
 /// yet.
 pub fn compile(dataplane: &Dataplane, facts: Facts) -> Wanted {
-    let mut wanted = outside(dataplane, facts);
+    let mut wanted = outside(dataplane, facts, &Focus::everything());
     for (key, sandbox) in &dataplane.sandboxes {
         inside(&mut wanted, dataplane, key, &sandbox.vips, facts);
     }
     wanted
 }
 
-/// Computes the objects in the host's namespace; see [`compile`].
-pub(crate) fn outside(dataplane: &Dataplane, facts: Facts) -> Wanted {
+/// Computes the objects in the host's namespace, except those of members outside the focus; see
+/// [`compile`].
+pub(crate) fn outside(dataplane: &Dataplane, facts: Facts, focus: &Focus) -> Wanted {
     let mut wanted = Wanted::default();
     let mut host = Objects::new();
     if !dataplane.networks.is_empty() {
@@ -82,20 +85,22 @@ pub(crate) fn outside(dataplane: &Dataplane, facts: Facts) -> Wanted {
     forwarding::compile(&mut host, dataplane, facts);
     unrouted::compile(&mut host, dataplane, facts);
     for (key, network) in &dataplane.networks {
-        network::compile(&mut host, *key, network, dataplane, facts);
+        network::compile(&mut host, *key, network, dataplane, facts, focus);
         narrow::compile(&mut host, *key, network, dataplane, facts);
         wanted.borrowed.extend(device::borrowed(network));
         parent::compile(&mut host, &mut wanted, *key, network, dataplane);
     }
-    let published = publish::targets(dataplane);
+    let published =
+        if facts.foreign_forward { publish::targets(dataplane) } else { BTreeSet::new() };
     let context = sandbox::PortContext { dataplane, facts, published };
-    for (key, sandbox) in &dataplane.sandboxes {
+    for (key, sandbox) in dataplane.sandboxes.iter().filter(|(key, it)| focus.has_sandbox(key, it))
+    {
         sandbox::outside(&mut host, &mut wanted, key, sandbox, &context);
     }
-    publish::compile(&mut host, dataplane, facts);
-    ingress::compile(&mut host, dataplane);
-    policy::elsewhere(&mut host, dataplane);
-    egress::compile(&mut host, dataplane);
+    publish::compile(&mut host, dataplane, facts, focus);
+    ingress::compile(&mut host, dataplane, focus);
+    policy::elsewhere(&mut host, dataplane, focus);
+    egress::compile(&mut host, dataplane, focus);
     wanted.users.insert(FILTER_USERS.to_owned(), dataplane.ruled.clone());
     let tunnel = tunnel::compile(&mut host, dataplane, facts);
     wanted.state.namespaces.extend(tunnel.map(|objects| (Netns::Tunnel, objects)));
@@ -136,7 +141,7 @@ pub(crate) struct SandboxInputs {
     networks: Vec<Option<(String, Vec<Subnet>, bool, [u32; 2], Option<Kind>)>>,
     ingress: Vec<Option<IngressNetwork>>,
     host: HostPolicy,
-    draining: Vec<(IpAddr, IpAddr)>,
+    pub(crate) draining: Vec<(IpAddr, IpAddr)>,
     on_demand: Option<OnDemand>,
     point_to_point: Vec<(String, PointToPointLink)>,
 }
@@ -148,18 +153,6 @@ impl SandboxInputs {
         other.draining.clone_from(&self.draining);
         // The table comes and goes with the VIPs.
         vips.is_empty() == self.sandbox.vips.is_empty() && *self == other
-    }
-
-    /// Returns what such a sandbox has, given what it should have: without its VIPs, and without
-    /// kernel parameters, as if it had been observed.
-    pub(crate) fn present(&self, wanted: &Objects) -> Objects {
-        let is_same =
-            |object: &Object| !vip::is_element(object) && !matches!(object, Object::Sysctl(..));
-        let same = wanted.iter().filter(|(_, object)| is_same(object));
-        let mut present: Objects =
-            same.map(|(key, object)| (key.clone(), object.clone())).collect();
-        put_all(&mut present, self.draining.iter().copied().map(vip::draining_element));
-        present
     }
 }
 

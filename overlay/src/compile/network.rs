@@ -9,7 +9,9 @@ use std::net::IpAddr;
 
 use weft_wireguard::Member;
 
-use super::{Facts, by_family, device, element, gso_max, network_mtu, put_all, tunnel, unrouted};
+use super::{
+    Facts, Focus, by_family, device, element, gso_max, network_mtu, put_all, tunnel, unrouted,
+};
 use crate::dataplane::{
     Bridge, Dataplane, Kind, Network, NetworkKey, Overlay, Plain, Remote, Subnet,
 };
@@ -36,6 +38,7 @@ pub(super) fn compile(
     network: &Network,
     dataplane: &Dataplane,
     facts: Facts,
+    focus: &Focus,
 ) {
     let mtu = network_mtu(dataplane, key, facts);
     match &network.kind {
@@ -45,10 +48,10 @@ pub(super) fn compile(
             match (key, overlay) {
                 (NetworkKey::Vni(vni), Overlay::Plain(plain)) => {
                     let link = Link { gso_max: gso_max(network, facts), ..link.clone() };
-                    vxlan(host, vni, &bridge, &link, plain, dataplane);
+                    vxlan(host, vni, &bridge, &link, plain, dataplane, focus);
                 }
                 (NetworkKey::Vni(vni), Overlay::Encrypted(members)) => {
-                    encrypted(host, vni, &bridge, &link, members, dataplane);
+                    encrypted(host, vni, &bridge, &link, members, dataplane, focus);
                 }
                 (NetworkKey::Local(_), _) => {}
             }
@@ -111,6 +114,7 @@ fn vxlan(
     like: &Link,
     overlay: &Plain,
     dataplane: &Dataplane,
+    focus: &Focus,
 ) {
     let Some(underlay) = &dataplane.underlay else { return };
     let device = names::vxlan(vni);
@@ -120,7 +124,11 @@ fn vxlan(
     put(host, Object::Link(device.clone(), link));
     // The kernel refuses the other IP version. Probes report such a node.
     let fits = |other: &IpAddr| other.is_ipv4() == underlay.vtep.is_ipv4();
-    for Remote { addresses, mac, vtep } in overlay.remotes.iter().filter(|it| fits(&it.vtep)) {
+    for Remote { addresses, mac, vtep } in overlay
+        .remotes
+        .iter()
+        .filter(|it| fits(&it.vtep) && focus.has_member(&it.mac, &it.addresses))
+    {
         put_all(host, bridge_entries(bridge, &device, *mac, addresses));
         put(host, Object::Fdb(Fdb::Tunnel { link: device.clone(), mac: *mac, dst: *vtep }));
     }
@@ -140,13 +148,14 @@ fn encrypted(
     like: &Link,
     members: &BTreeMap<Mac, Member>,
     dataplane: &Dataplane,
+    focus: &Focus,
 ) {
     let Some(way) = &dataplane.tunnel else { return };
     let device = names::vxlan(vni);
     let (master, port) = (Some(bridge.to_owned()), Some(tunnel_port(vni, dataplane)));
     let link = Link { kind: tunnel::port(vni, way), mac: None, master, port, ..like.clone() };
     put(host, Object::Link(device.clone(), link));
-    for (mac, member) in members {
+    for (mac, member) in members.iter().filter(|(mac, it)| focus.has_member(mac, &it.addresses)) {
         put_all(host, bridge_entries(bridge, &device, *mac, &member.addresses));
     }
     put_all(host, tunnel::rows(&device, members, way));

@@ -42,10 +42,11 @@ pub(super) fn compile(
     network: &Network,
     dataplane: &Dataplane,
 ) {
+    let Some(parent) = name(key, network) else { return };
     let members = dataplane.sandboxes.iter();
     let members = members.filter(|(_, sandbox)| sandbox.attachments.contains_key(&key));
     let members: Vec<&String> = members.map(|(member, _)| member).collect();
-    let Some(parent) = name(key, network) else { return };
+
     // The device is removed with its last user.
     if members.is_empty() {
         return;

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use super::{address_in, by_family, element, put_all};
+use super::{Focus, address_in, by_family, element, put_all};
 use crate::dataplane::{Allowed, Dataplane, NetworkKey, Port};
 use crate::kernel::state::{Field, Objects, Set, put};
 
@@ -29,8 +29,10 @@ pub(super) fn compile(
 }
 
 /// Adds the filters of packets to protected members on other nodes.
-pub(super) fn elsewhere(host: &mut Objects, dataplane: &Dataplane) {
-    for (&to, allowed) in &dataplane.protected_elsewhere {
+pub(super) fn elsewhere(host: &mut Objects, dataplane: &Dataplane, focus: &Focus) {
+    for (&to, allowed) in
+        dataplane.protected_elsewhere.iter().filter(|(to, _)| focus.has_address(to))
+    {
         put(host, address_in(to, Set::Guarded4, Set::Guarded6));
         allow(host, to, allowed);
     }

@@ -3,18 +3,21 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use super::{Facts, device, entry, put_all};
+use super::{Facts, Focus, device, entry, put_all};
 use crate::dataplane::{Dataplane, Protocol, Publish};
 use crate::kernel::state::{
-    Family, Field, Object, Objects, Rule, RuleAction, RuleMatch, Set, put, setting,
+    Family, Field, Object, Objects, Rule, RuleAction, RuleMatch, Set, setting,
 };
 use crate::names::{PUBLISHED_MARK, PUBLISHED_PRIORITY, REJOIN_PRIORITY};
 
-pub(super) fn compile(host: &mut Objects, dataplane: &Dataplane, facts: Facts) {
+pub(super) fn compile(host: &mut Objects, dataplane: &Dataplane, facts: Facts, focus: &Focus) {
     let mut translates = !dataplane.ingress.networks.is_empty();
     for publish in &dataplane.publish {
         if is_translated(publish, dataplane) {
-            put(host, translated(publish));
+            put_all(
+                host,
+                focus.has_port(publish.protocol, publish.host_port).then(|| translated(publish)),
+            );
             translates = true;
         }
     }

@@ -2,6 +2,8 @@
 
 use std::net::IpAddr;
 
+use itertools::Itertools as _;
+
 use super::{address_in, element, entry, put_all};
 use crate::dataplane::{Dataplane, OnDemand, Sandbox, Vips};
 use crate::kernel::state::{Field, Object, Objects, Set, put};
@@ -53,7 +55,7 @@ pub(crate) fn on_demand(inside: &mut Objects, OnDemand { blocks, direct }: &OnDe
 }
 
 /// Returns the VIPs of a sandbox with each of their draining backends.
-pub(super) fn draining(
+pub(crate) fn draining(
     sandbox: &Sandbox,
     dataplane: &Dataplane,
 ) -> impl Iterator<Item = (IpAddr, IpAddr)> {
@@ -61,8 +63,21 @@ pub(super) fn draining(
     own.flat_map(|(vip, backends)| backends.iter().map(|backend| (*vip, *backend)))
 }
 
-pub(super) fn draining_element((vip, backend): (IpAddr, IpAddr)) -> Object {
+pub(crate) fn draining_element((vip, backend): (IpAddr, IpAddr)) -> Object {
     element(DRAINING[usize::from(vip.is_ipv6())], vec![vip.into(), backend.into()])
+}
+
+/// Removes the elements of [`draining_element`], and returns their pairs.
+pub(crate) fn take_draining(inside: &mut Objects) -> Vec<(IpAddr, IpAddr)> {
+    let mut pairs = Vec::new();
+    inside.retain(|_, object| match object {
+        Object::Element(it) if DRAINING.contains(&it.set) => {
+            pairs.extend(it.key.iter().filter_map(Field::address).tuples::<(_, _)>());
+            false
+        }
+        _ => true,
+    });
+    pairs
 }
 
 /// Fills the slots round-robin. If there are more backends than slots, each sandbox starts at a

@@ -17,6 +17,7 @@ use crate::reconcile::{Completeness, KernelReconciler, Scope};
 
 mod params;
 mod parent;
+mod partial;
 mod repairs;
 mod vips;
 use params::{Params, Secret, dataplane, ip, lan, params, port, subnet};

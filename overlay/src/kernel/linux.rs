@@ -166,9 +166,7 @@ impl LinuxKernel {
     ) -> Result<Objects, KernelError> {
         let file = self.tunnel_file();
         tunnel::reopen(&mut self.tunnel, &file, &self.home, &mut self.host)?;
-        let number = self.tunnel.as_ref().and_then(|space| space.nsid);
-        let links = route::observe_host(&mut self.host.route, look, number, &mut self.path_mtu)?;
-        let mut objects = links.objects;
+        let mut objects = Objects::new();
         if self.tunnel.is_some() {
             put(&mut objects, Object::Namespace);
         }
@@ -179,9 +177,17 @@ impl LinuxKernel {
         {
             put(&mut objects, Object::Wire(config));
         }
+        sysctl::observe(&look.sysctls, &mut objects);
+        if let Some(events) = &look.events {
+            seen.reported = events.read(&mut self.host.route, &self.host.indexes)?;
+            return Ok(objects);
+        }
+        let number = self.tunnel.as_ref().and_then(|space| space.nsid);
+        let mut links =
+            route::observe_host(&mut self.host.route, look, number, &mut self.path_mtu)?;
+        objects.append(&mut links.objects);
         self.host.indexes = links.indexes;
         self.host.tables(&[Table::Host, Table::Bridge], &[], &self.skeletons, &mut objects)?;
-        sysctl::observe(&look.sysctls, &mut objects);
         seen.facts.underlay_mtu = links.underlay_mtu;
         seen.facts.big_tcp = links.big_tcp;
         seen.facts.forwarding = forwarding::observe(&self.run_dir);

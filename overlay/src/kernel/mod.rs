@@ -10,11 +10,13 @@ use crate::dataplane::NetnsRef;
 use crate::kernel::state::{KernelState, Op, Set};
 
 pub use checkup::available::wireguard_available;
+pub use events::{HostEvents, Reported};
 
 pub mod checkup;
 pub(crate) mod codec;
 pub(crate) mod conntrack;
 pub mod engine;
+mod events;
 mod family;
 pub mod fault;
 pub mod firewall;
@@ -88,6 +90,9 @@ pub struct HostLook {
     pub tunnel: BTreeSet<String>,
     /// Whether to query Open vSwitch and routes even if nothing seems to have changed.
     pub thorough: bool,
+    /// If set, the look has no facts, and of the host only what these events name and what
+    /// [is always read](state::Key::is_always_read).
+    pub events: Option<HostEvents>,
 }
 
 #[derive(Clone, Debug)]
@@ -106,6 +111,8 @@ pub struct SandboxLook {
 pub struct Observation {
     /// Our objects. A namespace that could not be observed is absent.
     pub state: KernelState,
+    /// The objects that [`HostLook::events`] names.
+    pub reported: Reported,
     /// Facts that the desired state depends on; set if the host was observed.
     pub facts: Facts,
     /// Error of the query to Open vSwitch, if it failed.

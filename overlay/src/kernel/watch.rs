@@ -14,7 +14,7 @@ use tokio::sync::watch;
 
 use super::codec::{self, Received, get_u16};
 use super::uapi::*;
-use super::{KernelError, sys};
+use super::{HostEvents, KernelError, sys};
 
 /// Large enough for any notification.
 const BUFFER: usize = 64 * 1024;
@@ -26,7 +26,7 @@ const RECEIVE_BUFFER: i32 = 4 << 20;
 /// Changes that may have happened since the last look.
 #[derive(Debug, Default)]
 pub struct Dirty {
-    sandboxes: Changed,
+    changed: Changed,
     lost: bool,
     ours: BTreeSet<(Option<i32>, u32)>,
     /// Netlink ports in the host whose changes are never relevant.
@@ -34,18 +34,22 @@ pub struct Dirty {
     names: BTreeMap<i32, Option<String>>,
 }
 
-/// Sandboxes that may have changed.
+/// What may have changed.
 #[derive(Debug, Default)]
 pub struct Changed {
+    pub in_host: HostEvents,
+    /// Whether more of the host may have changed than those events tell.
+    pub whole_host: bool,
+    /// Sandboxes, by the kind of their change.
     pub in_nftables: BTreeSet<String>,
     pub otherwise: BTreeSet<String>,
 }
 
 impl Dirty {
-    /// Takes the sandboxes that may have changed. `None` if events were lost: all may have.
+    /// Takes what may have changed. `None` if events were lost: everything may have.
     pub fn take(&mut self) -> Option<Changed> {
-        let sandboxes = std::mem::take(&mut self.sandboxes);
-        if std::mem::take(&mut self.lost) { None } else { Some(sandboxes) }
+        let changed = std::mem::take(&mut self.changed);
+        (!std::mem::take(&mut self.lost)).then_some(changed)
     }
 
     /// Sets which changes are our own (namespace ID, netlink port), and what the namespace IDs
@@ -61,17 +65,26 @@ impl Dirty {
 
     /// Records one message; returns whether it is relevant.
     pub(crate) fn record(&mut self, nsid: Option<i32>, message: &Received<'_>) -> bool {
-        if self.ours.contains(&(nsid, message.port)) || !is_relevant(message) {
+        // Of the messages about one entry the last one counts, even if it is ours.
+        let is_entry = nsid.is_none() && matches!(message.kind, RTM_NEWNEIGH | libc::RTM_DELNEIGH);
+        if !is_entry && self.ours.contains(&(nsid, message.port)) || !is_relevant(message) {
             return false;
         }
         match nsid {
+            None if message.kind >> 8 == NFNL_SUBSYS_NFTABLES
+                && self.ignored.contains(&message.port) =>
+            {
+                false
+            }
             None => {
-                message.kind >> 8 != NFNL_SUBSYS_NFTABLES || !self.ignored.contains(&message.port)
+                let Changed { in_host, whole_host, .. } = &mut self.changed;
+                *whole_host = *whole_host || !in_host.add(message);
+                true
             }
             Some(_) if matches!(message.kind, RTM_NEWNETCONF | RTM_DELNETCONF) => false,
             Some(id) => match self.names.get(&id) {
                 Some(key) => {
-                    let Changed { in_nftables, otherwise } = &mut self.sandboxes;
+                    let Changed { in_nftables, otherwise, .. } = &mut self.changed;
                     let is_nftables = message.kind >> 8 == NFNL_SUBSYS_NFTABLES;
                     if is_nftables { in_nftables } else { otherwise }.extend(key.clone());
                     true

@@ -177,6 +177,8 @@ fn remove_links(
             removed.insert((Netns::Host, outer.clone()));
         }
     }
+    // The host comes first.
+    let mut outer_ends = BTreeSet::new();
     for (netns, name) in removed {
         let Some(objects) = world.namespaces.get_mut(&netns) else { continue };
         let Some(link) = state::link(objects, &name).cloned() else { continue };
@@ -185,8 +187,11 @@ fn remove_links(
         let port = objects.get(&Key::SwitchPort(name.clone()));
         ops.extend(port.map(|port| Op::remove(netns.clone(), port.clone())));
         state::remove_link(objects, &name);
-        // An internal link is removed with its bridge.
-        if link.kind == LinkKind::Internal {
+        outer_ends.extend((link.kind == LinkKind::Veth).then(|| name.clone()));
+        // An internal link is removed with its bridge, and an inner end with the outer one.
+        if link.kind == LinkKind::Internal
+            || matches!(&link.kind, LinkKind::Inner { outer } if outer_ends.contains(outer))
+        {
             continue;
         }
         if let LinkKind::Stub { peer } = &link.kind {

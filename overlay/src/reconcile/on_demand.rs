@@ -2,7 +2,6 @@
 //! gets only those that it uses: its start, its memory and each change then cost the same on a
 //! network of any size.
 
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::ops::Bound;
@@ -64,13 +63,13 @@ impl Usage {
 
 impl UsedAddresses {
     /// Returns `desired` without the VIPs that are left to be loaded on demand.
-    pub(super) fn narrow<'a>(
+    pub(super) fn narrow(
         &mut self,
-        desired: &'a Dataplane,
+        desired: &Arc<Dataplane>,
         kernel: &mut impl Kernel,
-    ) -> Cow<'a, Dataplane> {
+    ) -> Arc<Dataplane> {
         let mut before = std::mem::take(&mut self.sandboxes);
-        let mut result = Cow::Borrowed(desired);
+        let mut result = Arc::clone(desired);
         for (key, sandbox) in &desired.sandboxes {
             if desired.preload_vips
                 || !is_large(&sandbox.vips)
@@ -84,7 +83,7 @@ impl UsedAddresses {
                 usage.insert(address);
             }
             let narrowed = usage.narrow(&sandbox.vips);
-            let Dataplane { sandboxes, on_demand, .. } = result.to_mut();
+            let Dataplane { sandboxes, on_demand, .. } = Arc::make_mut(&mut result);
             sandboxes.insert(
                 key.clone(),
                 Sandbox { vips: Arc::clone(&narrowed.used), ..sandbox.clone() },

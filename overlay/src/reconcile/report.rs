@@ -9,8 +9,10 @@ use crate::{compile::FILTER_USERS, kernel::state::Set};
 
 #[derive(Clone, Debug, Default)]
 pub struct Report {
-    /// Executed operations in their order, failed ones included.
+    /// Executed operations in their order, failed ones included. Of very many on VIPs, only the first.
     pub executed: Vec<Op>,
+    /// Whether all objects of the host were read.
+    pub read_host: bool,
     /// Executed operations that undid changes of other programs.
     pub repaired: Vec<Op>,
     /// Failed operations whose effect is still missing.

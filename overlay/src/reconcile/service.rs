@@ -21,7 +21,7 @@ use crate::kernel::engine::{Process, WireEngine};
 use crate::kernel::linux::LinuxKernel;
 use crate::kernel::queue::Queue;
 use crate::kernel::traffic::TrafficSets;
-use crate::kernel::watch::{Changed, Dirty, Watcher};
+use crate::kernel::watch::{Dirty, Watcher};
 
 /// Most calls that wait for the thread. Each caller waits for its answer, so there are never more
 /// calls than callers.
@@ -214,8 +214,10 @@ fn serve(
         // The caller may be gone; the work was done nevertheless.
         match call {
             Call::Reconcile { desired, completeness, scope, answer } => {
-                let scope = widen(scope, lock(dirty).take(), &mut reconciler);
-                let report = reconciler.reconcile(&desired, completeness, &scope);
+                let changed = lock(dirty).take();
+                let scope = if changed.is_some() { scope } else { Scope::Full };
+                reconciler.notify(changed.unwrap_or_default());
+                let report = reconciler.reconcile_shared(&desired, completeness, &scope);
                 lock(dirty)
                     .recognise(reconciler.kernel().ports(), reconciler.kernel().namespace_ids());
                 applied = desired;
@@ -246,22 +248,6 @@ fn release_packets(reconciler: &mut KernelReconciler<LinuxKernel>, applied: &Dat
     if let Some(Err(error)) = reconciler.kernel().queue(key).map(|it| it.release(&held, is_loaded))
     {
         tracing::warn!(sandbox = key, %error, "failed to release queued packets");
-    }
-}
-
-/// Adds the changes that the kernel has reported.
-fn widen(
-    scope: Scope,
-    told: Option<Changed>,
-    reconciler: &mut KernelReconciler<LinuxKernel>,
-) -> Scope {
-    match (scope, told) {
-        (Scope::Full, _) | (_, None) => Scope::Full,
-        (Scope::Changed(mut named), Some(told)) => {
-            named.extend(told.in_nftables);
-            reconciler.touch(told.otherwise);
-            Scope::Changed(named)
-        }
     }
 }
 

@@ -19,7 +19,16 @@ fn manual_changes_are_reported_and_repaired() {
     let (lab, a, b) = pair();
     b.serve_tcp("10.1.0.3:80", "b");
     let node = &lab.nodes[0];
+    let port = names::veth("a", NetworkKey::Vni(VNI));
     let in_host = [
+        &format!("ip link del {port}"),
+        &format!("ip link set {port} down"),
+        &format!("ip link set {port} nomaster"),
+        &format!("bridge link set dev {port} learning on"),
+        &format!("bridge fdb del 02:42:0a:01:00:02 dev {port} master"),
+        &format!("ip addr add 192.0.2.99/32 dev {port}"),
+        "ip neigh replace 10.1.0.3 lladdr 02:00:00:00:00:01 dev wb010000",
+        "ip neigh add 10.1.0.99 lladdr 02:00:00:00:00:01 dev wb010000",
         "ip link del wb010000",
         "ip link del wx010000",
         "ip addr del 169.254.93.38/32 dev wb010000",
@@ -60,6 +69,7 @@ fn manual_changes_are_reported_and_repaired() {
     ];
     let broken = in_host.iter().map(|command| (&node.space, command));
     for (space, command) in broken.chain(in_sandbox.iter().map(|command| (&a, command))) {
+        absorb_echoes(node);
         let mut changes = node.reconciler.changed();
         space.sh(command);
         let start = Instant::now();
@@ -79,9 +89,34 @@ fn manual_changes_are_reported_and_repaired() {
 }
 
 #[test]
-fn idle_kernel_sends_no_notifications() {
-    let (lab, _a, _b) = pair();
-    let node = &lab.nodes[0];
+fn members_come_and_go_without_a_look_at_the_host() {
+    let (mut lab, a, _b) = pair();
+    let apply = |lab: &Lab| {
+        let reads = lab.nodes.iter().filter(|node| {
+            let reports = [node.look_at_changes(), absorb_echoes(node), node.look_fully()];
+            assert!(reports[0].is_settled() && !reports[0].executed.is_empty(), "{:?}", reports[0]);
+            assert_eq!([1, 2].map(|at| texts(&reports[at].executed)).concat(), [""; 0]);
+            reports[0].read_host || reports[1].read_host
+        });
+        reads.count()
+    };
+    // In the first seconds, the hosts' own links still get their carriers and addresses.
+    let stayed_partial = (4..12).any(|host| {
+        let before = Vec::from_iter(lab.nodes.iter().map(|node| node.desired.clone()));
+        let address = format!("10.1.0.{host}");
+        let c = lab.attach(1, "c", &[(VNI, &[&format!("{address}/24"), "fd01::4/64"])]);
+        lab.set_vip("10.1.0.200", &[&address]);
+        let reads = apply(&lab);
+        c.serve_tcp(&format!("{address}:80"), "c");
+        assert_eq!(a.ask_tcp("10.1.0.200:80").unwrap(), "c 10.1.0.2");
+        lab.nodes.iter_mut().zip(before).for_each(|(node, desired)| node.desired = desired);
+        reads + apply(&lab) == 0
+    });
+    assert!(stayed_partial);
+}
+
+/// Reconciles when the notifications about earlier changes have ended.
+fn absorb_echoes(node: &Node) -> Report {
     node.runtime.block_on(async {
         let mut changes = node.reconciler.changed();
         // Waits for pending notifications, then expects none.
@@ -92,6 +127,7 @@ fn idle_kernel_sends_no_notifications() {
             assert!(told < 20, "the kernel never becomes quiet");
         }
     });
+    node.look_at_changes()
 }
 
 #[test]

@@ -244,6 +244,7 @@ fn differences(host: &Host, state: &State) -> Vec<String> {
         .chain(attached)
         .collect();
     let kernel = host.site.machine.lock().kernel.clone();
+    found.extend(host.site.machine.lock().missed.iter().cloned());
     let mut driver = KernelReconciler::new(kernel);
     let mut wanted =
         NetworkView { sandboxes: &local, ..NetworkView::of(&assignments) }.dataplane(&services);

@@ -57,12 +57,18 @@ impl HostKernel for SimHostKernel {
     ) -> Result<Report, Gone> {
         let millis = self.machine.lock().random.random_range(0..OBSERVE_MAX);
         tokio::time::sleep(Duration::from_millis(millis)).await;
-        let changed = std::mem::take(&mut self.machine.lock().dirty);
-        let scope = match scope {
-            Scope::Full => Scope::Full,
-            Scope::Changed(named) => Scope::Changed(named.into_iter().chain(changed).collect()),
-        };
-        Ok(self.reconciler.reconcile(&desired, completeness, &scope))
+        let changed = std::mem::take(&mut self.machine.lock().changed);
+        self.reconciler.notify(changed);
+        let report = self.reconciler.reconcile(&desired, completeness, &scope);
+        if report.is_settled() && !report.read_host {
+            let mut full = KernelReconciler::new(self.machine.lock().kernel.clone());
+            let left = full.reconcile(&desired, completeness, &Scope::Full).executed;
+            self.machine
+                .lock()
+                .missed
+                .extend(left.iter().map(|op| format!("missed by a partial round: {op}")));
+        }
+        Ok(report)
     }
 
     async fn changed(&mut self) {

@@ -2,7 +2,7 @@
 //! kernel.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::SystemTime,
@@ -63,8 +63,10 @@ pub(super) struct Inner {
     /// Whether containers end by themselves, and operations of the runtime fail at random.
     pub(super) random_faults: bool,
     pub(super) changes: u64,
-    /// Sandboxes with manual changes, as reported by the kernel's events.
-    pub(super) dirty: BTreeSet<String>,
+    /// What the kernel's events have reported.
+    pub(super) changed: weft_overlay::kernel::watch::Changed,
+    /// Operations that a full round would take after a partial one.
+    pub(super) missed: Vec<String>,
 }
 
 pub(super) struct Container {
@@ -93,7 +95,8 @@ impl Machine {
             last_pid: 1,
             random_faults: true,
             changes: 0,
-            dirty: BTreeSet::new(),
+            changed: Default::default(),
+            missed: Vec::new(),
         };
         Self { clock, inner: Arc::new(Mutex::new(inner)), changed_manually: Arc::default() }
     }
@@ -213,8 +216,9 @@ impl Machine {
         let text = op.to_string();
         inner.changes += 1;
         if let Netns::Sandbox(key) = &op.netns {
-            inner.dirty.insert(key.clone());
+            inner.changed.in_nftables.insert(key.clone());
         }
+        inner.changed.whole_host = true;
         let done = inner.kernel.execute_manually(&op);
         drop(inner);
         self.changed_manually.notify_one();
@@ -301,6 +305,7 @@ impl Inner {
     /// Removes the network namespace of a container.
     pub(super) fn close(&mut self, id: &ContainerId) {
         self.changes += 1;
+        self.changed.whole_host = true;
         self.kernel.close_sandbox(id.as_str());
         if let Some(container) = self.containers.get_mut(id) {
             container.shim = 0;
@@ -311,6 +316,7 @@ impl Inner {
         self.held.remove(id);
         if let Some(key) = sandbox_key(id) {
             self.changes += 1;
+            self.changed.whole_host = true;
             self.kernel.close_sandbox(&key);
         }
     }

@@ -35,7 +35,8 @@ proptest! {
         steps in prop::collection::vec((params(), vips(), vips()), 1..4),
     ) {
         let (mut partly, mut fully) = (KernelReconciler::new(kernel()), KernelReconciler::new(kernel()));
-        let in_tables = |ops: Vec<Op>| -> Vec<Op> {
+        let in_tables = |mut ops: Vec<Op>| -> Vec<Op> {
+            ops.sort_by_key(ToString::to_string);
             let is_kept = |op: &Op| matches!(op.object, Object::Table(..) | Object::Element(_) | Object::Flows(_));
             ops.into_iter().filter(is_kept).collect()
         };
@@ -59,7 +60,7 @@ proptest! {
         prop_assert_eq!(removals.len(), desired.sandboxes.len());
         removals.iter().for_each(|op| reconciler.kernel().execute_manually(op).unwrap());
         let all = BTreeSet::from_iter(desired.sandboxes.keys().cloned());
-        reconciler.touch(all.clone());
+        reconciler.notify(crate::kernel::watch::Changed { otherwise: all.clone(), ..Default::default() });
         prop_assert!(!apply(&mut reconciler, &desired, Scope::Changed([].into())).iter().any(is_vip));
         let repairs = apply(&mut reconciler, &desired, Scope::Changed(all));
         prop_assert_eq!(repairs.into_iter().filter(is_vip).count(), removals.len());

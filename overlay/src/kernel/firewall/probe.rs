@@ -96,6 +96,11 @@ pub fn forwarding(dataplane: &Dataplane, chains: &[Chain]) -> Result<Vec<Passage
     Ok(passages.collect())
 }
 
+/// Returns whether packets to this address and port are those of [`forwarding`].
+pub fn is_destination(address: IpAddr, port: u16) -> bool {
+    port == PORT && OUTSIDE.contains(&address)
+}
+
 /// Opens a socket in one container of each network, for each family that the host has a route for.
 fn senders(dataplane: &Dataplane) -> Result<Vec<Sender>, KernelError> {
     let home = NetnsHandle::current()?;
@@ -106,7 +111,10 @@ fn senders(dataplane: &Dataplane) -> Result<Vec<Sender>, KernelError> {
         let Ok(netns) = NetnsHandle::open(&sandbox.netns, &home) else { continue };
         for &to in &routed {
             let Some((socket, source)) = netns.enter(&home, || connect(to))? else { continue };
-            if let Some((key, passage)) = way_out(dataplane, sandbox, source) {
+            // The rules of a task would drop the packet before any other firewall.
+            if let Some((key, passage)) = way_out(dataplane, sandbox, source)
+                && !dataplane.restricted.contains_key(&source)
+            {
                 senders.entry((key, to)).or_insert(Sender { socket, to, passage });
             }
         }

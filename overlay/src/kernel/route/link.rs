@@ -12,7 +12,7 @@ use rtnetlink::{
 
 use super::{Indexes, child};
 use crate::kernel::KernelError;
-use crate::kernel::codec::{self, Message, attribute, attributes, get_ip, get_text, get_u32};
+use crate::kernel::codec::{Message, attribute, attributes, get_ip, get_text, get_u32};
 use crate::kernel::socket::Socket;
 use crate::kernel::state::{Link, LinkKind, Object, Objects, PortFlags, put};
 use crate::kernel::uapi::*;
@@ -36,7 +36,7 @@ pub(crate) struct RawLink {
     pub(crate) gso_max: [u32; 2],
     pub(crate) tso_max: u32,
     pub(crate) group: u32,
-    up: bool,
+    pub(crate) up: bool,
     pub(crate) loopback: bool,
     pub(crate) alias: String,
     pub(crate) mac: Option<Mac>,
@@ -100,7 +100,7 @@ pub(crate) fn dump(socket: &mut Socket) -> Result<Vec<RawLink>, KernelError> {
 }
 
 /// Parses the body of an RTM_NEWLINK message.
-fn parse(body: &[u8]) -> Option<RawLink> {
+pub(crate) fn parse(body: &[u8]) -> Option<RawLink> {
     let flags = get_u32(body, 8)?;
     let mut link = RawLink {
         index: get_u32(body, 4)?,
@@ -346,17 +346,30 @@ pub(crate) fn has_carrier(socket: &mut Socket, index: u32) -> Result<bool, Kerne
 }
 
 pub(crate) fn find(socket: &mut Socket, name: &str) -> Result<u32, KernelError> {
+    read(socket, name)?
+        .map(|link| link.index)
+        .ok_or_else(|| KernelError::NoLink { name: name.to_owned() })
+}
+
+/// Reads a bridge, or the host's end of a sandbox's port.
+pub(crate) fn read_in_host(
+    socket: &mut Socket,
+    name: &str,
+    all: &Indexes,
+) -> Result<Option<Link>, KernelError> {
+    Ok(read(socket, name)?.map(|raw| value(&raw, all, all, LinkKind::Veth)))
+}
+
+fn read(socket: &mut Socket, name: &str) -> Result<Option<RawLink>, KernelError> {
     let question = Message::request(&GetLink(LinkUnspec::new_with_name(name).build()), 0);
-    let missing = || KernelError::NoLink { name: name.to_owned() };
-    let mut index = None;
+    let mut link = None;
     let asked = socket.ask("link by name", question, |message| {
         if message.kind == RTM_NEWLINK {
-            index = codec::get_u32(message.body, 4);
+            link = parse(message.body);
         }
     });
-    asked.map_err(|error| match error {
-        KernelError::Refused { errno: libc::ENODEV, .. } => missing(),
-        other => other,
-    })?;
-    index.ok_or_else(missing)
+    match asked {
+        Ok(()) | Err(KernelError::Refused { errno: libc::ENODEV, .. }) => Ok(link),
+        Err(error) => Err(error),
+    }
 }

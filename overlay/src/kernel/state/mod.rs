@@ -21,7 +21,7 @@ pub(super) mod address;
 mod flows;
 mod forwarding;
 mod link;
-mod neighbour;
+pub(super) mod neighbour;
 mod objects;
 pub(super) mod route;
 pub(super) mod rule;
@@ -258,6 +258,13 @@ impl Object {
 
     pub(crate) fn refusal(&self, duplicate: Option<&Object>, objects: &Objects) -> Option<i32> {
         dispatch!(self.refusal(duplicate, objects))
+    }
+}
+
+impl Key {
+    /// Returns whether an object of the host can change without a notification.
+    pub fn is_always_read(&self) -> bool {
+        matches!(self, Self::Namespace | Self::Sysctl(_) | Self::Wire)
     }
 }
 

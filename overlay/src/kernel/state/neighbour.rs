@@ -156,6 +156,23 @@ impl<'a> ObjectKind<'a> for &'a Neighbour {
     }
 }
 
+/// Returns the key that a notification in the host is about, and the object if it can be ours.
+pub(crate) fn notified(body: &[u8], links: &Indexes) -> Option<(Key, Option<Object>)> {
+    let row = parse(body, links)?;
+    if body.first() != Some(&BRIDGE) {
+        let (link, address) = (row.link.to_owned(), row.dst?);
+        let mac = row.mac.filter(|_| row.state & NUD_PERMANENT != 0);
+        return Some((
+            Key::Neighbour(link.clone(), address),
+            mac.map(|mac| Object::Neighbour(Neighbour { link, address, mac })),
+        ));
+    }
+    Some(match forwarding_row(&row, links) {
+        Some(entry) => (entry.key(), Some(Object::Fdb(entry))),
+        None => (Key::Fdb(links.name(row.master?)?.to_owned(), row.mac?, None), None),
+    })
+}
+
 struct Row<'a> {
     link: &'a str,
     state: u16,

@@ -188,7 +188,7 @@ impl HostKernel for LiveKernel {
         }
         // Without assignments, the rules of the running tasks are unknown.
         let knows_rules = desired.underlay.is_some() || completeness == Completeness::Complete;
-        let is_full = matches!(scope, Scope::Full);
+        let is_full = scope.verifies();
         if knows_rules {
             self.traffic.prepare(&desired);
         }

@@ -34,7 +34,7 @@ impl PortHolder {
                 self.holders.end(&self.id).await;
             }
             self.unavailable.clear();
-        } else if wanted != self.requested || *scope == Scope::Full {
+        } else if wanted != self.requested || scope.verifies() {
             self.bind(ingress, &wanted).await;
         }
         self.requested = wanted;

@@ -56,7 +56,7 @@ impl<K: HostKernel> Loop<K> {
         let mut dropped = false;
         loop {
             let scope =
-                if cause == Cause::Timer { Scope::Full } else { Scope::Changed(BTreeSet::new()) };
+                if cause == Cause::Timer { Scope::Slice } else { Scope::Changed(BTreeSet::new()) };
             let seen = self.read_inputs();
             let local: LocalSandboxes = seen
                 .sandboxes
