@@ -31,7 +31,7 @@ pub struct NetworkNames {
     pub starting: BTreeMap<String, Vec<IpAddr>>,
     /// Canonical `<name>.<network>` of each address.
     pub reverse: BTreeMap<IpAddr, String>,
-    /// Names of services, which change less often and are reused by later zones.
+    /// Names of services and of ready members, which later zones reuse.
     pub shared: SharedNames,
     /// Services with named ports and tasks, by each of their names in lower case. The names of the
     /// ports themselves are among the other names, without addresses.
@@ -185,44 +185,81 @@ impl Names {
 /// Names that are changed one by one. Copies share their memory.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SharedNames {
-    /// The addresses of each name, and the number of its holders.
-    names: RedBlackTreeMapSync<String, (Addresses, usize)>,
-    pointers: RedBlackTreeMapSync<IpAddr, Vec<u8>>,
+    names: RedBlackTreeMapSync<String, SharedName>,
+    /// The canonical names of each address, in order. The last one is answered.
+    pointers: RedBlackTreeMapSync<IpAddr, Vec<Vec<u8>>>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum NameHolder {
+    Service,
+    Member,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+struct SharedName {
+    addresses: Addresses,
+    /// Each address once more for every further holder that has it, in order.
+    repeated: Vec<IpAddr>,
+    /// Numbers by [`NameHolder`].
+    holders: [u32; 2],
 }
 
 impl SharedNames {
-    /// Adds a holder of a name, with addresses that no other holder of it has.
-    pub fn add(&mut self, name: &str, addresses: &[IpAddr]) {
+    /// Adds a holder of a name, or removes one that was added with the same addresses. The name exists
+    /// until its last holder is removed.
+    pub fn set(&mut self, holder: NameHolder, name: &str, addresses: &[IpAddr], holds: bool) {
         let name = name.to_ascii_lowercase();
-        let (mut all, holders) = self.names.get(&name).cloned().unwrap_or_default();
-        all.extend(addresses.iter().copied());
-        self.names.insert_mut(name, (all, holders + 1));
-    }
-
-    /// Reverts [`Self::add`]. The name exists until its last holder is removed.
-    pub fn remove(&mut self, name: &str, addresses: &[IpAddr]) {
-        let name = name.to_ascii_lowercase();
-        match self.names.get_mut(&name) {
-            Some((all, holders)) if *holders > 1 => {
-                let removed = BTreeSet::from_iter(addresses);
-                all.v4.retain(|address| !removed.contains(&IpAddr::V4(*address)));
-                all.v6.retain(|address| !removed.contains(&IpAddr::V6(*address)));
-                *holders -= 1;
+        let mut entry = self.names.get(&name).cloned().unwrap_or_default();
+        let count = &mut entry.holders[holder as usize];
+        *count = if holds { *count + 1 } else { count.saturating_sub(1) };
+        if entry.holders == [0; 2] {
+            self.names.remove_mut(&name);
+            return;
+        }
+        let SharedName { addresses: Addresses { v4, v6 }, repeated, .. } = &mut entry;
+        for &address in addresses {
+            let is_repeated = match address {
+                _ if !holds => repeated.binary_search(&address).is_ok(),
+                IpAddr::V4(it) => v4.binary_search(&it).is_ok(),
+                IpAddr::V6(it) => v6.binary_search(&it).is_ok(),
+            };
+            match address {
+                _ if is_repeated => set_sorted(repeated, address, holds),
+                IpAddr::V4(it) => set_sorted(v4, it, holds),
+                IpAddr::V6(it) => set_sorted(v6, it, holds),
             }
-            _ => drop(self.names.remove_mut(&name)),
+        }
+        self.names.insert_mut(name, entry);
+    }
+
+    /// Adds or removes a canonical name of an address.
+    pub fn set_reverse(&mut self, address: IpAddr, name: &str, holds: bool) {
+        let Some(name) = name::encode(name) else { return };
+        let mut names = self.pointers.get(&address).cloned().unwrap_or_default();
+        set_sorted(&mut names, name, holds);
+        match names.is_empty() {
+            true => _ = self.pointers.remove_mut(&address),
+            false => self.pointers.insert_mut(address, names),
         }
     }
 
-    /// Sets or removes the canonical name of an address.
-    pub fn set_reverse(&mut self, address: IpAddr, name: Option<&str>) {
-        match name.and_then(name::encode) {
-            Some(name) => self.pointers.insert_mut(address, name),
-            None => drop(self.pointers.remove_mut(&address)),
-        }
+    /// Returns whether a name, in lower case, has such a holder.
+    pub fn has(&self, holder: NameHolder, name: &str) -> bool {
+        self.names.get(name).is_some_and(|it| it.holders[holder as usize] > 0)
     }
 
     fn addresses(&self, name: &str) -> Option<&Addresses> {
-        self.names.get(name).map(|(addresses, _)| addresses)
+        self.names.get(name).map(|it| &it.addresses)
+    }
+}
+
+/// Adds or removes one copy of a value.
+fn set_sorted<T: Ord>(list: &mut Vec<T>, value: T, adds: bool) {
+    match (list.binary_search(&value), adds) {
+        (Ok(at) | Err(at), true) => list.insert(at, value),
+        (Ok(at), false) => _ = list.remove(at),
+        (Err(_), false) => {}
     }
 }
 
@@ -245,13 +282,13 @@ impl Network {
     }
 
     pub(crate) fn has_service(&self, name: &str) -> bool {
-        self.shared.addresses(name).is_some()
+        self.shared.has(NameHolder::Service, name)
     }
 
     /// Returns the canonical name of an address, in wire form.
     pub(crate) fn pointer(&self, address: IpAddr) -> Option<&[u8]> {
         let pointer = self.own.pointers.get(&address);
-        pointer.or_else(|| self.shared.pointers.get(&address)).map(Vec::as_slice)
+        pointer.or_else(|| self.shared.pointers.get(&address)?.last()).map(Vec::as_slice)
     }
 }
 
@@ -279,7 +316,9 @@ mod tests {
         let [first, second] = [1, 2].map(|host| Ipv4Addr::new(10, 0, 0, host));
         let entry = |name: &str, address: Ipv4Addr| (name.to_owned(), vec![address.into()]);
         let mut shared = SharedNames::default();
-        ["Web", "db"].iter().for_each(|name| shared.add(name, &[second.into()]));
+        ["Web", "db"]
+            .iter()
+            .for_each(|name| shared.set(NameHolder::Service, name, &[second.into()], true));
         let network = Network::new(NetworkNames {
             names: [entry("web", first)].into(),
             shared,

@@ -105,7 +105,7 @@ pub enum Item {
     Network(NetworkItem),
     Service(Arc<ServiceItem>),
     Peer(PeerItem),
-    Endpoint(EndpointItem),
+    Endpoint(Arc<EndpointItem>),
     Unplaced(UnplacedItem),
     Task(Arc<Task>),
     /// The content, or the reason why there is none. Never written to the node's disk.
@@ -415,7 +415,12 @@ fn peer_item(node: &Node) -> Option<PeerItem> {
 
 impl State {
     /// Returns the assignments of `node` without those of its [groups](Self::groups).
-    pub fn own_assignments(&self, node: NodeId) -> Assignments {
+    /// Unchanged members are taken from the node's assignments in an `earlier` state.
+    pub fn own_assignments(
+        &self,
+        node: NodeId,
+        earlier: Option<(&Self, &Assignments)>,
+    ) -> Assignments {
         let mut items = BTreeMap::new();
         if let Some(own) = self.node(node) {
             let (tunnel, peers) = (own.tunnel.as_ref(), self.peers(node));
@@ -433,7 +438,7 @@ impl State {
             items.insert(Key::Node, Item::Node(item));
             self.add_networks(node, &mut items);
             self.add_peers(peers, &mut items);
-            self.add_ingress(own, &mut items);
+            self.add_ingress(own, earlier, &mut items);
             self.add_routes(own, &mut items);
             self.add_faults(node, &mut items);
             self.add_moves(node, &mut items);
@@ -497,7 +502,6 @@ impl State {
             items.insert(Key::Network(network.id), Item::Network(item));
         }
         for network in self.active_ingress_networks() {
-            items.extend(self.group_items(Group::Members(network.id)));
             items.extend(self.group_items(Group::Services(network.id)));
         }
         // The services on one network are the same for all nodes, and in its group.

@@ -52,7 +52,10 @@ impl Sandbox {
     }
 
     pub(crate) fn update(&self, dns_client: DnsClient) {
-        self.dns_client.store(Arc::new(dns_client));
+        // A store visits every thread.
+        if **self.dns_client.load() != dns_client {
+            self.dns_client.store(Arc::new(dns_client));
+        }
         self.known.send_if_modified(|known| !std::mem::replace(known, true));
     }
 

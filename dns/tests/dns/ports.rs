@@ -31,8 +31,15 @@ fn add_db(names: &mut NetworkNames, stack: &str, subnet: u8, count: u16, ports: 
     for (name, stack) in [(&*service, None), ("db", None), ("db", Some(stack))] {
         let key = |name: &str| stack.map_or(name.to_owned(), |stack| in_stack(stack, name));
         let labels = listed.ports.iter().map(|port| &*port.labels).chain(["_tcp", "tasks"]);
-        labels.for_each(|labels| names.shared.add(&key(&format!("{labels}.{name}")), &[]));
-        names.shared.add(&key(name), &[]);
+        labels.for_each(|labels| {
+            names.shared.set(
+                weft_dns::NameHolder::Service,
+                &key(&format!("{labels}.{name}")),
+                &[],
+                true,
+            )
+        });
+        names.shared.set(weft_dns::NameHolder::Service, &key(name), &[], true);
         names.listed.entry(key(name)).or_default().push(Arc::clone(&listed));
     }
 }

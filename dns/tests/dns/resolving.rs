@@ -213,8 +213,8 @@ fn stacks() -> Zones {
     ] {
         let names = if on == 1 { &mut common.shared } else { &mut own.shared };
         let addresses: Vec<_> = addresses.iter().map(|text| ip(text)).collect();
-        names.add(name, &addresses);
-        names.add(&in_stack(stack, name), &addresses);
+        names.set(weft_dns::NameHolder::Service, name, &addresses, true);
+        names.set(weft_dns::NameHolder::Service, &in_stack(stack, name), &addresses, true);
     }
     own.starting.insert(in_stack("Live", "tasks.db"), vec![ip("10.0.2.4")]);
     own.names.insert("box".into(), vec![ip("10.0.2.9")]);

@@ -53,7 +53,8 @@ struct Seen {
 #[derive(Debug, Default)]
 struct Cached {
     items: Items,
-    is_current: bool,
+    /// The members whose items are out of date; `None` if any item may be.
+    stale: Option<BTreeSet<weft_model::AttachmentId>>,
 }
 
 impl Changes {
@@ -91,14 +92,28 @@ impl Seen {
             self.all_nodes = state.revision();
             self.by_node.clear();
             self.labels.advance(&self.state, &state);
-            self.groups.entry(Group::Cluster).or_default().is_current = false;
+            self.groups.entry(Group::Cluster).or_default().stale = None;
         }
         self.by_node.extend(concerned.nodes.into_iter().map(|node| (node, state.revision())));
+        let members = self.state.changed_members(&state);
+        for member in members
+            .iter()
+            .flatten()
+            .filter_map(|id| state.attachment(*id).or(self.state.attachment(*id)))
+        {
+            if let Some(Cached { items, stale }) =
+                self.groups.get_mut(&Group::Members(member.network))
+            {
+                stale.iter_mut().for_each(|stale| _ = stale.insert(member.id));
+                stale.take_if(|stale| stale.len() > items.len());
+            }
+        }
         for network in concerned.networks {
-            let members = Group::Members(network);
+            let group = Group::Members(network);
             match state.network(network) {
-                Some(_) => self.groups.entry(members).or_default().is_current = false,
-                None => drop(self.groups.remove(&members)),
+                Some(_) if members.is_some() => {}
+                Some(_) => self.groups.entry(group).or_default().stale = None,
+                None => drop(self.groups.remove(&group)),
             }
         }
         self.services.advance(&self.state, &state);
@@ -119,10 +134,23 @@ impl Seen {
 
     fn items(&mut self, group: Group) -> Items {
         let cached = self.groups.entry(group).or_default();
-        if !cached.is_current {
-            let items = match group {
-                Group::Cluster => Vec::from_iter(self.state.cluster_item(&self.labels)),
-                Group::Members(_) | Group::Services(_) => self.state.group_items(group),
+        let stale = cached.stale.replace(BTreeSet::new());
+        if stale.as_ref().is_none_or(|it| !it.is_empty()) {
+            let (state, mut kept) = (&self.state, BTreeMap::new());
+            let items = match stale {
+                Some(stale) => {
+                    kept.clone_from(&cached.items);
+                    stale
+                        .iter()
+                        .flat_map(|id| [Key::Endpoint(*id), Key::Unplaced(*id)])
+                        .for_each(|key| _ = kept.remove(&key));
+                    stale
+                        .iter()
+                        .filter_map(|id| state.member_item(state.attachment(*id)?))
+                        .collect()
+                }
+                None if group == Group::Cluster => Vec::from_iter(state.cluster_item(&self.labels)),
+                None => state.group_items(group),
             };
             let items = items.into_iter().map(|(key, mut item)| {
                 let old = cached.items.get(&key);
@@ -137,7 +165,7 @@ impl Seen {
                     && new.hostname.is_empty()
                 {
                     // A container keeps its host name, so a template is expanded once.
-                    new.hostname = match old.map(|it| &it.item) {
+                    Arc::make_mut(new).hostname = match old.map(|it| &it.item) {
                         Some(Item::Endpoint(old)) => old.hostname.clone(),
                         _ => templates::hostname_at(id, &self.state).unwrap_or_default(),
                     };
@@ -145,7 +173,8 @@ impl Seen {
                 let same = old.filter(|old| old.item == item).cloned();
                 (key, same.unwrap_or_else(|| Arc::new(SharedItem::new(key, item))))
             });
-            *cached = Cached { items: Arc::new(items.collect()), is_current: true };
+            kept.extend(items);
+            cached.items = Arc::new(kept);
         }
         Arc::clone(&cached.items)
     }

@@ -86,6 +86,7 @@ impl<L: StateStore> SessionHandler<L> {
             node,
             registered,
             sent: None,
+            source: None,
             specs: Specs::default(),
             rejected: Vec::new(),
             compared: 0,
@@ -115,6 +116,8 @@ struct Session<'a, L> {
     node: NodeId,
     registered: Registered,
     sent: Option<(Assignments, Groups)>,
+    /// A state that yields those, if they have the members of ingress networks.
+    source: Option<Arc<State>>,
     specs: Specs,
     /// Reports about the tasks that were left out of them because they can never start.
     rejected: Vec<TaskReport>,
@@ -339,7 +342,9 @@ impl<L: StateStore> Session<'_, L> {
             self.registered.level(state.revision());
             return Ok(None);
         };
-        let mut next = state.own_assignments(self.node);
+        let earlier = self.source.as_deref().zip(self.sent.as_ref().map(|(sent, _)| sent));
+        let mut next = state.own_assignments(self.node, earlier);
+        self.source = state.active_ingress_networks().next().map(|_| Arc::clone(&state));
         self.rejected = self.specs.apply(&mut next, &state);
         weft_manager_controller::secrets::add_contents(&mut next, &state);
         let nothing = Default::default();

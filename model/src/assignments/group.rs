@@ -22,7 +22,7 @@ pub enum Group {
 impl State {
     /// Returns everything that `node` needs to know; empty if it is not a member.
     pub fn assignments(&self, node: NodeId) -> Assignments {
-        let mut all = self.own_assignments(node);
+        let mut all = self.own_assignments(node, None);
         all.items.extend(self.groups(node).into_iter().flat_map(|group| self.group_items(group)));
         all
     }
@@ -41,16 +41,19 @@ impl State {
         groups.chain([Group::Cluster]).collect()
     }
 
+    pub fn member_item(&self, it: &crate::Attachment) -> Option<(Key, Item)> {
+        match self.endpoint_item(it) {
+            Some(item) => Some((Key::Endpoint(it.id), Item::Endpoint(item.into()))),
+            None => Some((Key::Unplaced(it.id), Item::Unplaced(self.unplaced_item(it)?))),
+        }
+    }
+
     pub fn group_items(&self, group: Group) -> Vec<(Key, Item)> {
         match group {
             Group::Cluster => self.cluster_item(&ServiceLabels::of(self)).into_iter().collect(),
-            Group::Members(network) => self
-                .attachments_to(network)
-                .filter_map(|it| match self.endpoint_item(it) {
-                    Some(item) => Some((Key::Endpoint(it.id), Item::Endpoint(item))),
-                    None => Some((Key::Unplaced(it.id), Item::Unplaced(self.unplaced_item(it)?))),
-                })
-                .collect(),
+            Group::Members(network) => {
+                self.attachments_to(network).filter_map(|it| self.member_item(it)).collect()
+            }
             Group::Services(network) => {
                 self.services_only_on(network).map(|it| service_item(it, |_| true)).collect()
             }

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, net::IpAddr};
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
-use super::{Item, Key};
+use super::{Assignments, Item, Key};
 use crate::{
     id::NodeId,
     object::{Holder, Network, Node, NodeState, Task},
@@ -25,17 +25,34 @@ pub struct GatewayItem {
 impl State {
     /// Completes the items of the ingress networks. Their members have no names, and IPv6 is used
     /// only between nodes that both have it.
-    pub(super) fn add_ingress(&self, own: &Node, items: &mut BTreeMap<Key, Item>) {
+    pub(super) fn add_ingress(
+        &self,
+        own: &Node,
+        earlier: Option<(&Self, &Assignments)>,
+        items: &mut BTreeMap<Key, Item>,
+    ) {
+        let earlier =
+            earlier.and_then(|(state, known)| Some((state.changed_members(self)?, &known.items)));
         for network in self.active_ingress_networks() {
             if let Some(Item::Network(item)) = items.get_mut(&Key::Network(network.id)) {
                 item.subnets.retain(|(_, gateway)| supports(own, gateway));
                 item.ingress = Some(self.gateways(own, network));
             }
             for attachment in self.attachments_to(network.id) {
-                if let Some(Item::Endpoint(item)) = items.get_mut(&Key::Endpoint(attachment.id))
+                let (key, same) = (
+                    Key::Endpoint(attachment.id),
+                    earlier.as_ref().filter(|it| !it.0.contains(&attachment.id)),
+                );
+                if let Some(item) = same.and_then(|(_, known)| known.get(&key)) {
+                    items.insert(key, item.clone());
+                    continue;
+                }
+                items.extend(self.member_item(attachment));
+                if let Some(Item::Endpoint(item)) = items.get_mut(&key)
                     && let Holder::Task(task) = attachment.holder
                     && let Some((task, node)) = self.task(task).zip(self.node(item.node))
                 {
+                    let item = std::sync::Arc::make_mut(item);
                     item.names.clear();
                     item.hostname.clear();
                     item.addresses.retain(|it| supports(own, it) && supports(node, it));

@@ -103,9 +103,12 @@ impl Extend<(Key, Item)> for Items {
 
 impl FromIterator<(Key, Item)> for Items {
     fn from_iter<I: IntoIterator<Item = (Key, Item)>>(items: I) -> Self {
-        let mut all = Self::default();
-        all.extend(items);
-        all
+        let mut services = ServiceItems::default();
+        let others = items.into_iter().filter_map(|(key, item)| match key {
+            Key::Service(id) => services.insert(id, item).and(None),
+            _ => Some((key, item)),
+        });
+        Self { others: others.collect(), services }
     }
 }
 

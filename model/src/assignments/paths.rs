@@ -106,7 +106,11 @@ impl Assignments {
         for entry in self.items.others_with_keys_mut() {
             match entry {
                 (_, Item::Node(node)) => set(&mut node.data_path, &own),
-                (_, Item::Endpoint(member)) => set(&mut member.vtep, &member.node),
+                (_, Item::Endpoint(member)) => {
+                    if let Some(path) = paths.get(&member.node).filter(|it| **it != member.vtep) {
+                        std::sync::Arc::make_mut(member).vtep = *path;
+                    }
+                }
                 (Key::Peer(node), Item::Peer(peer)) => set(&mut peer.endpoint, node),
                 (_, Item::Network(network)) => {
                     for (node, gateway) in network.ingress.iter_mut().flatten() {

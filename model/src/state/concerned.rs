@@ -30,6 +30,37 @@ impl Concerned {
 }
 
 impl State {
+    /// Returns the attachments whose items may differ in `next`; `None` if all may.
+    pub fn changed_members(&self, next: &Self) -> Option<BTreeSet<crate::AttachmentId>> {
+        if self.level != next.level
+            || !self.has_same_cluster(next)
+            || !self.changed_nodes(next).is_empty()
+            || !differences(self.externals.iter(), next.externals.iter()).is_empty()
+            || self.changed_networks(next).iter().any(reshaped)
+        {
+            return None;
+        }
+        let (services, tasks) = (self.changed_services(next), self.changed_tasks(next));
+        let services = BTreeSet::from_iter(services.iter().flat_map(Pair::any).map(|it| it.id));
+        let of_services = services.iter().flat_map(|id| next.tasks_of(*id));
+        let silent = next.nodes.of(Referent::SilentNodes).flat_map(|node| next.tasks_on(node.id));
+        let tasks = tasks.iter().flat_map(Pair::any).chain(of_services).chain(silent);
+        let mut members = BTreeSet::from_iter(tasks.flat_map(|task| &task.attachments).copied());
+        members.extend(
+            self.attachments
+                .differences(&next.attachments)
+                .iter()
+                .flat_map(Pair::any)
+                .map(|it| it.id),
+        );
+        members.extend(
+            next.externals()
+                .filter(|it| it.service.is_some_and(|id| services.contains(&id)))
+                .map(|it| it.id),
+        );
+        Some(members)
+    }
+
     /// Returns the nodes whose assignments may differ between this state and `next`.
     pub fn concerned(&self, next: &Self) -> Concerned {
         let nodes = self.changed_nodes(next);
@@ -167,6 +198,16 @@ fn reached_otherwise(node: &Pair<'_, Node>) -> bool {
         known(old) != known(new)
             || old.offers_relay() != new.offers_relay()
             || old.description.engine_version != new.description.engine_version
+    })
+}
+
+/// Returns whether a network was removed, or has changed in more than the use of its addresses.
+fn reshaped(network: &Pair<'_, crate::Network>) -> bool {
+    let ranges = |it: &crate::Network| Vec::from_iter(it.subnets.iter().map(|it| it.cidr));
+    network.old.is_some_and(|old| {
+        network.new.is_none_or(|new| {
+            (&old.spec, old.vni, ranges(old)) != (&new.spec, new.vni, ranges(new))
+        })
     })
 }
 

@@ -57,10 +57,15 @@ impl State {
 
     /// Returns whether a member or client that has access in this state may have less in `next`.
     pub fn may_restrict_access(&self, next: &Self) -> bool {
-        // Every join changes these two fields.
+        // Every join or new network changes these fields.
         let settings = |state: &Self| {
             let cluster = Cluster::clone(state.cluster()?);
-            Some(Cluster { next_number: 0, meta: Meta::new(Time::default()), ..cluster })
+            Some(Cluster {
+                next_number: 0,
+                last_vni: Default::default(),
+                meta: Meta::new(Time::default()),
+                ..cluster
+            })
         };
         let role = |node: Option<&Arc<Node>>| node.map(|node| node.spec.role);
         let lost = |node: &Pair<'_, Node>| node.old.is_some() && role(node.old) != role(node.new);

@@ -58,7 +58,7 @@ impl State {
 
     /// Returns the ingress networks that all nodes are part of: those with tasks, or with services
     /// that may get some.
-    pub(crate) fn active_ingress_networks(&self) -> impl Iterator<Item = &Arc<Network>> {
+    pub fn active_ingress_networks(&self) -> impl Iterator<Item = &Arc<Network>> {
         self.ingress_networks().filter(|network| {
             self.attachments_to(network.id).next().is_some()
                 || self

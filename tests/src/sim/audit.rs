@@ -116,10 +116,15 @@ impl Audit {
 /// does not concern them.
 fn missed_changes(before: &State, state: &State) -> Vec<String> {
     let concerned = before.concerned(state);
+    let members = before.changed_members(state);
+    let kept =
+        state.attachments().filter(|it| members.as_ref().is_some_and(|all| !all.contains(&it.id)));
+    let members = kept.filter(|it| before.member_item(it) != state.member_item(it));
     let passed_over = state.nodes().filter(|node| !concerned.includes(node.id));
     passed_over
         .filter(|node| before.assignments(node.id).items != state.assignments(node.id).items)
         .map(|node| format!("missed change for node {}", node.description.hostname))
+        .chain(members.map(|it| format!("missed change of member {}", it.id)))
         .collect()
 }
 

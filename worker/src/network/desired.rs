@@ -5,7 +5,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, Ipv4Addr},
     path::PathBuf,
-    sync::Arc,
+    sync::{Arc, OnceLock},
 };
 
 use ipnet::IpNet;
@@ -116,7 +116,9 @@ pub struct AssignmentIndex<'a> {
     /// Items of the services; there may be too many to index them each time.
     services: Option<&'a ServiceItems>,
     /// Addresses of the tasks that take part in DNS and VIPs.
-    visible: BTreeMap<(ServiceId, NetworkId), near::Backends>,
+    visible: OnceLock<Arc<near::AllBackends>>,
+    /// The endpoints, for those who keep them.
+    shared: Vec<(AttachmentId, &'a Arc<EndpointItem>)>,
     steering: crate::network::reach::Steering,
     /// Whether a fault between nodes is in force, which a detour would undo.
     has_node_fault: bool,
@@ -127,19 +129,18 @@ impl<'a> AssignmentIndex<'a> {
     pub fn new(assignments: &'a Assignments) -> Self {
         let items = &assignments.items;
         let mut indexed = Self { services: Some(items.services()), ..Self::default() };
+        let mut tasks = Vec::new();
         for (key, item) in items.others() {
             match (key, item) {
                 (Key::Cluster, Item::Cluster(item)) => indexed.cluster = Some(item),
                 (Key::Node, Item::Node(item)) => indexed.node = Some(item),
                 (Key::Network(id), Item::Network(item)) => _ = indexed.networks.insert(*id, item),
                 (Key::Peer(id), Item::Peer(item)) => _ = indexed.peers.insert(*id, item),
-                (Key::Endpoint(id), Item::Endpoint(item)) => {
-                    _ = indexed.endpoints.insert(*id, item)
-                }
+                (Key::Endpoint(id), Item::Endpoint(item)) => indexed.shared.push((*id, item)),
                 (Key::Unplaced(_), Item::Unplaced(item)) => indexed.unplaced.push(item),
                 (Key::Routes(id), Item::Routes(item)) => _ = indexed.routes.insert(*id, item),
                 (Key::Host(_), Item::Host(item)) => indexed.hosts.push(item),
-                (Key::Task(id), Item::Task(item)) => _ = indexed.tasks.insert(*id, item),
+                (Key::Task(id), Item::Task(item)) => tasks.push((*id, &**item)),
                 (Key::External(id), Item::External(item)) => {
                     _ = indexed.externals.insert(*id, item)
                 }
@@ -164,7 +165,9 @@ impl<'a> AssignmentIndex<'a> {
                 ) => {}
             }
         }
-        indexed.visible = indexed.backends();
+        // A map is built from sorted entries much faster than by insertions.
+        indexed.tasks = tasks.into_iter().collect();
+        indexed.endpoints = indexed.shared.iter().map(|&(id, item)| (id, &**item)).collect();
         indexed
     }
 

@@ -38,6 +38,7 @@ fn result(answer: &[u8]) -> &[u8] {
 fn without_later_additions(mut assignments: Assignments) -> Assignments {
     for item in assignments.items.others_mut() {
         if let Item::Endpoint(endpoint) = item {
+            let endpoint = std::sync::Arc::make_mut(endpoint);
             let name = endpoint.names.pop().expect("a name");
             assert!(name.ends_with(".web") || name.ends_with(".agent"), "{name}");
             endpoint.starting = false;

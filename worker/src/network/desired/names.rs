@@ -5,10 +5,10 @@ use std::{
     net::{IpAddr, Ipv4Addr},
 };
 
-use weft_dns::{NetworkNames, SharedNames, host_key, in_stack};
+use weft_dns::{NameHolder, NetworkNames, SharedNames, host_key, in_stack};
 use weft_model::{
-    NetworkId, ServiceId, Task,
-    assignments::{NetworkItem, Segment, ServiceItem, Visibility},
+    NetworkId, Task,
+    assignments::{EndpointItem, NetworkItem, Segment, ServiceItem, Visibility},
     spec::EndpointMode,
     stack,
 };
@@ -21,33 +21,27 @@ use super::{
 type Table = BTreeMap<String, Vec<IpAddr>>;
 
 impl AssignmentIndex<'_> {
-    /// Returns the names on a network. A name whose holders are all hidden is kept without
-    /// addresses, so that it is not forwarded to other servers.
+    /// Adds the members that are not ready to the `shared` names of a network. A name whose holders
+    /// are all hidden is kept without addresses, so that it is not forwarded to other servers.
     pub(super) fn names(
         &self,
         id: NetworkId,
         item: &NetworkItem,
-        services: SharedNames,
+        shared: SharedNames,
     ) -> NetworkNames {
         let (mut names, mut not_ready, mut starting) = (Table::new(), Table::new(), Table::new());
         let (mut expected, mut reverse) = (Table::new(), BTreeMap::new());
-        for member in self.endpoints.values().filter(|member| member.network == id) {
+        for member in
+            self.endpoints.values().filter(|it| it.visible != Visibility::Shown && it.network == id)
+        {
             let service = member.service.and_then(|id| self.service(id));
-            let shown = member.visible == Visibility::Shown;
-            let mut keys = self.names_of_member(id, member.service, &member.names);
-            if shown || member.starting {
-                keys.extend(host_keys(
-                    service.and_then(|it| it.stack.as_deref()),
-                    &member.hostname,
-                ));
-            }
-            for name in keys {
+            for name in keys_of(member, service) {
                 if member.starting {
                     not_ready.entry(name.clone()).or_default().extend(&member.addresses);
-                } else if member.expected && !shown {
+                } else if member.expected {
                     expected.entry(name.clone()).or_default().extend(&member.addresses);
                 }
-                names.entry(name).or_default().extend(member.addresses.iter().filter(|_| shown));
+                names.entry(name).or_default();
             }
             if let Some(service) = service.filter(|_| member.starting) {
                 for name in task_lists(service, id) {
@@ -57,18 +51,21 @@ impl AssignmentIndex<'_> {
                     }
                 }
             }
-            if let Some(name) = member.names.first().filter(|_| shown || member.starting) {
-                let full = format!("{name}.{}", item.name);
+            if let Some(full) = canonical_name(member, &item.name).filter(|_| member.starting) {
                 reverse.extend(member.addresses.iter().map(|address| (*address, full.clone())));
             }
         }
         for task in self.unplaced.iter().filter(|task| task.network == id) {
-            for name in self.names_of_member(id, Some(task.service), &task.names) {
+            for name in names_of_member(id, self.service(task.service), &task.names) {
                 expected.entry(name).or_default().extend(&task.addresses);
             }
         }
         // A slot's name stays with the task that serves until its successor does.
-        for (name, addresses) in not_ready.into_iter().chain(expected) {
+        for (name, addresses) in not_ready
+            .into_iter()
+            .chain(expected)
+            .filter(|(name, _)| !shared.has(NameHolder::Member, name))
+        {
             let ready = names.entry(name).or_default();
             if ready.is_empty() {
                 *ready = addresses;
@@ -81,22 +78,9 @@ impl AssignmentIndex<'_> {
             names,
             starting,
             reverse,
-            shared: services,
+            shared,
             listed: self.listed(id),
         }
-    }
-
-    /// Returns the keys of all names of a member that has these names of its own.
-    fn names_of_member(
-        &self,
-        network: NetworkId,
-        service: Option<ServiceId>,
-        own: &[String],
-    ) -> Vec<String> {
-        let service = service.and_then(|id| self.service(id));
-        let mut names = service.map(|it| slot_aliases(it, network, own)).unwrap_or_default();
-        names.extend(own.iter().map(|name| name.to_ascii_lowercase()));
-        names
     }
 
     /// Returns the address at which a task reaches the node that it runs on.
@@ -131,6 +115,30 @@ impl AssignmentIndex<'_> {
             networks().filter(|_| task.is_starting()).flat_map(|it| task_lists(service, it));
         lists.chain(networks().flat_map(|it| port_names(service, it))).collect()
     }
+}
+
+/// Returns the keys of all names of a member of `service`.
+pub(super) fn keys_of(member: &EndpointItem, service: Option<&ServiceItem>) -> Vec<String> {
+    let mut keys = names_of_member(member.network, service, &member.names);
+    if member.visible == Visibility::Shown || member.starting {
+        keys.extend(host_keys(service.and_then(|it| it.stack.as_deref()), &member.hostname));
+    }
+    keys
+}
+
+pub(super) fn canonical_name(member: &EndpointItem, network: &str) -> Option<String> {
+    Some(format!("{}.{network}", member.names.first()?))
+}
+
+/// Returns the keys that follow from a member's `own` names.
+fn names_of_member(
+    network: NetworkId,
+    service: Option<&ServiceItem>,
+    own: &[String],
+) -> Vec<String> {
+    let mut names = service.map(|it| slot_aliases(it, network, own)).unwrap_or_default();
+    names.extend(own.iter().map(|name| name.to_ascii_lowercase()));
+    names
 }
 
 /// Returns the keys of a member's host name, if it has set one.

@@ -1,7 +1,11 @@
 //! The tasks that get new connections from this node: those that it reaches best, and among
 //! them the near ones if the service prefers those.
 
-use std::{collections::BTreeMap, net::IpAddr};
+use std::{
+    collections::BTreeMap,
+    net::IpAddr,
+    sync::{Arc, OnceLock},
+};
 
 use weft_model::{
     NetworkId, ServiceId,
@@ -26,6 +30,8 @@ pub(super) struct Backends {
     rank: Rank,
 }
 
+pub(super) type AllBackends = BTreeMap<(ServiceId, NetworkId), Backends>;
+
 impl Backends {
     /// Returns the addresses that get new connections.
     pub fn preferred(&self) -> &[IpAddr] {
@@ -41,15 +47,15 @@ impl Backends {
 
 impl AssignmentIndex<'_> {
     #[must_use]
-    pub fn steered(mut self, steering: Steering) -> Self {
-        self.steering = steering;
-        if !self.steering.avoided.is_empty() {
-            self.visible = self.backends();
-        }
-        self
+    pub fn steered(self, steering: Steering) -> Self {
+        Self { steering, visible: OnceLock::new(), ..self }
     }
 
-    pub(super) fn backends(&self) -> BTreeMap<(ServiceId, NetworkId), Backends> {
+    pub(super) fn backends(&self) -> &Arc<AllBackends> {
+        self.visible.get_or_init(|| self.choose_backends().into())
+    }
+
+    fn choose_backends(&self) -> AllBackends {
         let mut all = BTreeMap::<_, Backends>::new();
         for task in self.endpoints.values().filter(|task| task.visible == Visibility::Shown) {
             let (Some(service), rank) = (task.service, self.rank(task)) else { continue };
@@ -86,7 +92,7 @@ impl AssignmentIndex<'_> {
 
     /// Returns whether a task serves, but leaves the new connections of this node to others.
     pub(crate) fn is_passed_over(&self, task: &EndpointItem) -> bool {
-        let backends = || self.visible.get(&(task.service?, task.network));
+        let backends = || self.backends().get(&(task.service?, task.network));
         task.visible == Visibility::Shown && backends().is_some_and(|it| it.rank < self.rank(task))
     }
 }

@@ -1,5 +1,5 @@
-//! Virtual addresses and DNS names of services. A network may have thousands of them, so all
-//! sandboxes and reconciliations share them, and only those of changed services are derived again.
+//! Virtual addresses and DNS names of services, and the names of ready members. A network may have
+//! thousands, so all sandboxes and reconciliations share them, and only changed ones are derived again.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -7,15 +7,22 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use weft_dns::{SharedNames, in_stack};
+use itertools::{EitherOrBoth::Both, Itertools as _};
+use weft_dns::{NameHolder, SharedNames, in_stack};
 use weft_model::{
-    Change, NetworkId, ServiceId,
-    assignments::{Item, Key, ServiceItems},
+    AttachmentId, Change, NetworkId, ServiceId,
+    assignments::{EndpointItem, Item, Key, ServiceItem, ServiceItems, Visibility},
     spec::EndpointMode,
 };
 use weft_overlay::Vips;
 
-use super::{AssignmentIndex, near::Backends, ports::port_names, services_in};
+use super::{
+    AssignmentIndex,
+    names::{canonical_name, keys_of},
+    near::{AllBackends, Backends},
+    ports::port_names,
+    services_in,
+};
 use crate::mutex::lock;
 
 #[derive(Debug, Default)]
@@ -31,7 +38,9 @@ pub struct ServiceTables {
 struct Inputs {
     networks: BTreeMap<NetworkId, String>,
     services: ServiceItems,
-    backends: BTreeMap<(ServiceId, NetworkId), Backends>,
+    backends: Arc<AllBackends>,
+    /// The members that are shown, in the order of their IDs.
+    members: Vec<(AttachmentId, Arc<EndpointItem>)>,
 }
 
 #[derive(Debug, Default, PartialEq)]
@@ -59,30 +68,51 @@ impl ServiceTables {
 
     /// Applies the changes since the last call.
     pub fn update(&mut self, index: &AssignmentIndex<'_>) {
+        let shown = index.shared.iter().filter(|(_, it)| it.visible == Visibility::Shown);
         let new = Inputs {
             networks: index.networks.iter().map(|(id, it)| (*id, it.name.clone())).collect(),
             services: index.services.cloned().unwrap_or_default(),
-            backends: index.visible.clone(),
+            backends: Arc::clone(index.backends()),
+            members: shown.map(|(id, it)| (*id, Arc::clone(it))).collect(),
         };
         let old = std::mem::replace(&mut self.inputs, new);
-        let (new, changed) = (&self.inputs, old.changed_services(&self.inputs));
+        let (new, edited) = (&self.inputs, old.edited_services(&self.inputs));
+        let changed =
+            BTreeSet::from_iter(old.rebalanced_services(new).chain(edited.iter().copied()));
         if !changed.is_empty() || old.networks != new.networks {
             self.merged = Mutex::default();
         }
         self.networks.retain(|id, _| old.networks.get(id) == new.networks.get(id));
+        let is_edited =
+            |member: &EndpointItem| member.service.is_some_and(|id| edited.contains(&id));
+        let pairs = old.members.iter().merge_join_by(&new.members, |a, b| a.0.cmp(&b.0));
+        for pair in
+            pairs.filter(|pair| !matches!(pair, Both(a, b) if a.1 == b.1 && !is_edited(&a.1)))
+        {
+            let (before, after) = pair.left_and_right();
+            for (inputs, member, holds) in [(&old, before, false), (new, after, true)] {
+                if let Some((_, member)) = member
+                    && let Some(table) = self.networks.get_mut(&member.network)
+                {
+                    table.set_member(inputs, member, holds);
+                }
+            }
+        }
         for &network in new.networks.keys() {
             if let Some(table) = self.networks.get_mut(&network) {
                 // An address may have moved to another service, so all are removed first.
                 for it in changed.iter().filter_map(|id| old.records(*id, network)) {
-                    table.remove(&it);
+                    table.set_service(&it, false);
                 }
                 for it in changed.iter().filter_map(|id| new.records(*id, network)) {
-                    table.add(&it);
+                    table.set_service(&it, true);
                 }
             } else {
                 let table = self.networks.entry(network).or_default();
                 let all = services_in(&new.services).filter_map(|(id, _)| new.records(id, network));
-                all.for_each(|it| table.add(&it));
+                all.for_each(|it| table.set_service(&it, true));
+                let members = new.members.iter().filter(|(_, it)| it.network == network);
+                members.for_each(|(_, it)| table.set_member(new, it, true));
             }
         }
     }
@@ -109,8 +139,8 @@ impl ServiceTables {
 }
 
 impl Inputs {
-    /// Returns the services whose item or backends differ in `next`.
-    fn changed_services(&self, next: &Self) -> BTreeSet<ServiceId> {
+    /// Returns the services whose item differs in `next`.
+    fn edited_services(&self, next: &Self) -> BTreeSet<ServiceId> {
         let items =
             self.services.changes_to(&next.services).into_iter().filter_map(
                 |change| match change {
@@ -118,13 +148,24 @@ impl Inputs {
                     _ => None,
                 },
             );
-        let keys = self.backends.keys().chain(next.backends.keys());
-        let backends = keys.filter(|key| self.backends.get(key) != next.backends.get(key));
-        items.chain(backends.map(|(service, _)| *service)).collect()
+        items.collect()
+    }
+
+    /// Returns the services whose backends differ in `next`.
+    fn rebalanced_services(&self, next: &Self) -> impl Iterator<Item = ServiceId> {
+        let pairs = self.backends.iter().merge_join_by(next.backends.iter(), |a, b| a.0.cmp(b.0));
+        pairs
+            .filter(|pair| !matches!(pair, Both(a, b) if a.1 == b.1))
+            .map(|pair| pair.into_left().0.0)
+    }
+
+    fn service(&self, id: ServiceId) -> Option<&ServiceItem> {
+        let Item::Service(service) = self.services.get(id)? else { return None };
+        Some(service)
     }
 
     fn records(&self, id: ServiceId, network: NetworkId) -> Option<Records<'_>> {
-        let Item::Service(service) = self.services.get(id)? else { return None };
+        let service = self.service(id)?;
         let here = service.networks.get(&network)?;
         let backends = self.backends.get(&(id, network));
         let all = backends.map_or(&[][..], |it| &it.all);
@@ -150,20 +191,29 @@ impl Inputs {
 }
 
 impl Table {
-    fn add(&mut self, records: &Records<'_>) {
-        records.names.iter().for_each(|(name, addresses)| self.names.add(name, addresses));
+    fn set_service(&mut self, records: &Records<'_>, holds: bool) {
+        for (name, addresses) in &records.names {
+            self.names.set(NameHolder::Service, name, addresses, holds);
+        }
         for vip in records.vips {
             let backends = records.tasks.iter().filter(|task| task.is_ipv4() == vip.is_ipv4());
-            Arc::make_mut(&mut self.vips).insert(*vip, backends.copied().collect());
-            self.names.set_reverse(*vip, Some(&records.canonical));
+            let vips = Arc::make_mut(&mut self.vips);
+            match holds {
+                true => vips.insert(*vip, backends.copied().collect()),
+                false => vips.remove(vip),
+            };
+            self.names.set_reverse(*vip, &records.canonical, holds);
         }
     }
 
-    fn remove(&mut self, records: &Records<'_>) {
-        records.names.iter().for_each(|(name, addresses)| self.names.remove(name, addresses));
-        for vip in records.vips {
-            Arc::make_mut(&mut self.vips).remove(vip);
-            self.names.set_reverse(*vip, None);
+    fn set_member(&mut self, inputs: &Inputs, member: &EndpointItem, holds: bool) {
+        for name in keys_of(member, member.service.and_then(|id| inputs.service(id))) {
+            self.names.set(NameHolder::Member, &name, &member.addresses, holds);
+        }
+        if let Some(name) =
+            inputs.networks.get(&member.network).and_then(|it| canonical_name(member, it))
+        {
+            member.addresses.iter().for_each(|it| self.names.set_reverse(*it, &name, holds));
         }
     }
 }
@@ -172,8 +222,8 @@ impl Table {
 pub(super) mod tests {
     use proptest::prelude::*;
     use weft_model::{
-        Assignments, AttachmentId, NodeId,
-        assignments::{EndpointItem, NetworkItem, ServiceItem, ServiceNames, Visibility},
+        Assignments, NodeId,
+        assignments::{NetworkItem, ServiceNames},
         spec::{NamedPort, Protocol},
     };
 
@@ -209,8 +259,11 @@ pub(super) mod tests {
     }
 
     fn task(host: u8, service: Option<ServiceId>) -> (Key, Item) {
-        let item = EndpointItem { service, ..endpoint(host) };
-        (Key::Endpoint(AttachmentId::from_bytes([host; 32])), Item::Endpoint(item))
+        // Tasks share names with services, and addresses with each other.
+        let names = vec![format!("t{host}"), "1.s1".to_owned(), "db".to_owned()];
+        let item =
+            EndpointItem { service, names, hostname: "box".into(), ..endpoint(host.min(12)) };
+        (Key::Endpoint(AttachmentId::from_bytes([host; 32])), Item::Endpoint(item.into()))
     }
 
     pub fn network(name: &str, encrypted: bool) -> Item {

@@ -37,7 +37,7 @@ pub fn without_unreachable<'a>(
                 && task.silent
                 && unreachable.contains(&task.vtep)
             {
-                task.visible = Visibility::Hidden;
+                std::sync::Arc::make_mut(task).visible = Visibility::Hidden;
             }
         }
     }

@@ -131,7 +131,7 @@ mod tests {
             vtep: [10, 99, 0, number].into(),
             ..endpoint(number)
         };
-        (On::Endpoint(AttachmentId::from_bytes([number; 32])), Item::Endpoint(item))
+        (On::Endpoint(AttachmentId::from_bytes([number; 32])), Item::Endpoint(item.into()))
     }
 
     /// Returns members on nodes 1 to 3, of which only node 2 has reported its keys.

@@ -59,24 +59,27 @@ fn network(name: &str, subnets: &[(&str, &str)], internal: bool) -> Item {
 }
 
 fn endpoint(network: NetworkId, addresses: &[&str], mac: u8, name: &str) -> Item {
-    Item::Endpoint(EndpointItem {
-        network,
-        addresses: addresses.iter().map(|text| address(text)).collect(),
-        mac: [2, 0, 0, 0, 0, mac],
-        node: NodeId::from_bytes([9; 32]),
-        vtep: address("192.0.2.1"),
-        service: Some(SERVICE),
-        names: vec![name.to_owned(), "web.1".to_owned()],
-        visible: Visibility::Shown,
-        silent: false,
-        starting: false,
-        expected: false,
-        site: None,
-        other_subnets: Vec::new(),
-        hostname: String::new(),
-        ports: vec![],
-        rules: Default::default(),
-    })
+    Item::Endpoint(
+        EndpointItem {
+            network,
+            addresses: addresses.iter().map(|text| address(text)).collect(),
+            mac: [2, 0, 0, 0, 0, mac],
+            node: NodeId::from_bytes([9; 32]),
+            vtep: address("192.0.2.1"),
+            service: Some(SERVICE),
+            names: vec![name.to_owned(), "web.1".to_owned()],
+            visible: Visibility::Shown,
+            silent: false,
+            starting: false,
+            expected: false,
+            site: None,
+            other_subnets: Vec::new(),
+            hostname: String::new(),
+            ports: vec![],
+            rules: Default::default(),
+        }
+        .into(),
+    )
 }
 
 /// Returns assignments with a task on two networks, one of them dual-stack, and a missing
