@@ -28,18 +28,18 @@ dpkg --compare-versions "${glibc#* }" ge 2.34 ||
 
 # Builds the program of an architecture, and prints its path.
 build() {
-  local cargo=(cargo rustc --locked --release --package weft --bin weft) target=$1-unknown-linux-gnu
+  local cargo=(cargo rustc --locked --profile lto --package weft --bin weft) target=$1-unknown-linux-gnu
   local static=(-- -C target-feature=+crt-static)
   if [ "$1" = x86_64 ]; then
-    # Only the last crate gets the flag, so the libraries are those of `make release`.
-    "${cargo[@]}" "${static[@]}" && echo "$built/release/weft"
+    # Only the last crate gets the flag: macros cannot be built with it.
+    "${cargo[@]}" "${static[@]}" && echo "$built/lto/weft"
     return
   fi
   [ "$own" = aarch64 ] || cargo=(deploy/cross.sh "${cargo[@]}")
   # The static C library reaches 4,096 entries of the global offset table, which position-independent
   # code can exceed. On arm64, rustc links a static program at a fixed address anyway.
   CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_RUSTFLAGS="-C relocation-model=static" \
-    "${cargo[@]}" --target "$target" "${static[@]}" && echo "$built/$target/release/weft"
+    "${cargo[@]}" --target "$target" "${static[@]}" && echo "$built/$target/lto/weft"
 }
 
 # The packages of both architectures take their manual pages from this program.

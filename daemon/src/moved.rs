@@ -18,7 +18,7 @@ use super::{
     public::keeps_majority,
 };
 
-/// Interval between checks of the host's addresses.
+/// Least time between checks of the host's addresses.
 const INTERVAL: Duration = Duration::from_secs(2);
 /// Timeout for a response from the node's former address.
 const ANSWER: Duration = Duration::from_secs(2);
@@ -86,6 +86,7 @@ pub async fn run(node: Weak<Node>, joined: Arc<Joined>) {
     loop {
         tokio::time::sleep(INTERVAL).await;
         let Some(node) = node.upgrade() else { return };
+        let (changed, mut edits) = (facts::address_change(), joined.member_changes());
         let member = joined.member();
         let present = (member.address.ip(), member.data_path);
         let next =
@@ -95,6 +96,13 @@ pub async fn run(node: Weak<Node>, joined: Arc<Joined>) {
             announce(&node, &joined, next).await;
         }
         before = next;
+        drop(node);
+        // Without its addresses, the node also waits for routes.
+        if next.is_none()
+            && [present.0, present.1].iter().all(|ip| addresses::is_own(*ip).unwrap_or(false))
+        {
+            tokio::select! { () = changed => {} _ = edits.changed() => {} }
+        }
     }
 }
 

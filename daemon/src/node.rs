@@ -88,6 +88,10 @@ impl Joined {
         self.member.borrow().clone()
     }
 
+    pub fn member_changes(&self) -> watch::Receiver<Member> {
+        self.member.subscribe()
+    }
+
     /// Serves a connection that this node has opened to `manager`, as if the cluster port had
     /// accepted it.
     pub async fn accept(&self, pipe: Pipe, manager: SocketAddr) {

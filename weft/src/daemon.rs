@@ -14,8 +14,9 @@ const SETTINGS_EXIT: &str = "WEFT_SETTINGS_EXIT_CODE";
 /// Runs the daemon until it is stopped.
 pub fn run(cli: &Cli) -> Result<(), CliError> {
     let args = args(cli).ok_or_else(|| CliError::usage("daemon", "invalid flags"))?;
-    weft_worker::host::memory::bound_heaps();
-    let ended = runtime(&mut Builder::new_multi_thread())?.block_on(weft_daemon::run(args));
+    crate::memory::keep_little();
+    let ended = runtime(Builder::new_multi_thread().on_thread_park(crate::memory::return_freed))?
+        .block_on(weft_daemon::run(args));
     ended.map_err(|failure| error(&failure))
 }
 

@@ -5,6 +5,7 @@
 mod daemon;
 mod doctor;
 mod lab;
+mod memory;
 mod netplugin;
 mod reset;
 #[cfg(test)]
@@ -24,6 +25,10 @@ fn main() -> ExitCode {
         weft_worker::host::name_service::use_no_plugins();
     }
     let argv: Vec<_> = std::env::args_os().collect();
+    let servers = ["daemon", "wire", weft_edge::VERB, weft_overlay::wireguard::gateway::VERB];
+    if !argv.get(1).is_some_and(|word| servers.iter().any(|verb| word == verb)) {
+        memory::allow_huge_pages();
+    }
     if argv.get(1).is_some_and(|word| word.to_string_lossy().starts_with("__container")) {
         return weft_worker::runtime::helper::main(argv.into_iter().skip(1));
     }

@@ -9,12 +9,12 @@ use std::{
 
 use nix::unistd::{SysconfVar, sysconf};
 use tokio::{sync::watch, time::MissedTickBehavior};
-use weft_model::{Assignments, assignments::Item};
+use weft_model::{Assignments, TaskId, assignments::Item};
 use weft_proto::{
     convert::usage::{INTERVAL, POINTS, add},
     v1::{UsagePoint, UsageSeries},
 };
-use weft_worker_runtime::{ContainerId, Embedded};
+use weft_worker_runtime::{ContainerId, Embedded, Meter};
 
 use crate::{cluster::Assigned, mutex::lock};
 
@@ -40,11 +40,15 @@ impl History {
     pub(crate) async fn run(self, runtime: Embedded, assigned: watch::Receiver<Assigned>) {
         let mut ticks = tokio::time::interval(INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut previous = None;
+        let (mut previous, meters) = (None, Arc::new(Mutex::default()));
         loop {
             ticks.tick().await;
             let (runtime, assigned) = (runtime.clone(), Arc::clone(&assigned.borrow().1));
-            if let Ok(read) = tokio::task::spawn_blocking(move || read(&runtime, &assigned)).await {
+            let meters = Arc::clone(&meters);
+            if let Ok(read) =
+                tokio::task::spawn_blocking(move || read(&runtime, &assigned, &mut lock(&meters)))
+                    .await
+            {
                 self.record(read, previous.replace(Instant::now()).map(|at| at.elapsed()));
             }
         }
@@ -103,13 +107,22 @@ impl Track {
     }
 }
 
-fn read(runtime: &Embedded, assigned: &Assignments) -> Vec<(Owner, Counters)> {
+fn read(
+    runtime: &Embedded,
+    assigned: &Assignments,
+    meters: &mut BTreeMap<TaskId, Meter>,
+) -> Vec<(Owner, Counters)> {
+    let mut known = std::mem::take(meters);
     let tasks = assigned.items.others().values().filter_map(|item| match item {
         Item::Task(task) if !task.status.state.is_final() => Some(task),
         _ => None,
     });
     let tasks = tasks.filter_map(|task| {
-        let stats = runtime.counters(&ContainerId::new(task.id.to_string()).ok()?)?;
+        let meter = known
+            .remove(&task.id)
+            .or_else(|| runtime.meter(&ContainerId::new(task.id.to_string()).ok()?))?;
+        let stats = meter.usage()?;
+        meters.insert(task.id, meter);
         let counters = [
             stats.cpu_nanos,
             stats.memory_bytes.saturating_sub(stats.memory_inactive_file),

@@ -3,7 +3,6 @@
 
 pub(crate) mod etc_files;
 pub mod facts;
-pub mod memory;
 pub mod name_service;
 pub mod netns;
 pub mod resolv_conf;

@@ -35,6 +35,8 @@ fn guide_closes_the_shop_without_a_lost_request() {
         shell.pid().unwrap() as u32,
         sh("weft exec shop_proxy busybox nslookup -type=a app | sed -n 's/^Address: //p'"),
     );
+    // Its test packets are no flows of the shop.
+    host.cli("doctor");
     let unused = [
         format!("{app}:22"),
         "10.99.0.254:5000".into(),
@@ -71,6 +73,8 @@ fn guide_closes_the_shop_without_a_lost_request() {
     };
     assert_eq!(reaches(&format!("{app}:8000")), Ok(()));
     unused.iter().for_each(|to| assert_eq!(reaches(to), Err(std::io::ErrorKind::TimedOut), "{to}"));
+    let doctor = host.cli("doctor");
+    assert!(!doctor.stdout.contains("was not forwarded"), "{doctor}");
     storm.play(Event::Drain(crate::events::Target::Runs(Service::App)));
     storm.finish();
 }

@@ -35,6 +35,8 @@ mod suspend;
 mod trees;
 mod volumes;
 
+pub use counters::Meter;
+
 pub use config::EmbeddedConfig;
 pub use copy::Copying;
 pub use suspend::Suspended;

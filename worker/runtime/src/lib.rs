@@ -82,7 +82,7 @@ pub use cgroup::{Applied, Controller};
 pub use check::{MIN_MEMORY, without_value};
 pub use config::{ContainerConfig, EtcFile, HostMount, Image, NetNamespace, PluginAccess};
 pub use defaults::Defaults;
-pub use embedded::{Copying, Embedded, EmbeddedConfig, Suspended};
+pub use embedded::{Copying, Embedded, EmbeddedConfig, Meter, Suspended};
 pub use error::{Error, chain};
 pub use exec::{ExecConfig, ExecIo, ExecSession, Pty, Terminal, WindowSize};
 pub use helper::copy::CopyAction;

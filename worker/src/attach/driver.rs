@@ -34,11 +34,11 @@ impl AttachmentManager {
                     id
                 }));
             }
-            self.release_unknown(&mut assigned).await;
+            let has_any = self.release_unknown(&mut assigned).await;
             tokio::select! {
                 Ok(()) = store.changed() => {}
                 Ok(()) = assigned.changed() => {}
-                _ = tick.tick() => {}
+                _ = tick.tick(), if has_any => {}
                 Some(ended) = drivers.join_next() => match ended {
                     Ok(id) => _ = driven.remove(&id),
                     Err(error) => tracing::error!(%error, "attachment driver failed"),
@@ -48,11 +48,11 @@ impl AttachmentManager {
     }
 
     /// Releases attachments that are assigned but unknown to this node: they were removed, or their
-    /// caller disconnected before they were created.
-    async fn release_unknown(&self, assigned: &mut watch::Receiver<Assigned>) {
+    /// caller disconnected before they were created. Returns whether any attachment is assigned.
+    async fn release_unknown(&self, assigned: &mut watch::Receiver<Assigned>) -> bool {
         let (source, assignments) = assigned.borrow_and_update().clone();
         if source != Source::Managers {
-            return;
+            return false;
         }
         let indexed = AssignmentIndex::new(&assignments);
         // Read after the assignments, since every attachment but a device is saved before it is assigned.
@@ -72,6 +72,7 @@ impl AttachmentManager {
                 }
             }
         }
+        !indexed.externals.is_empty()
     }
 
     /// Drives an attachment until nothing of it is left.

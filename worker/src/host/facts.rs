@@ -1,5 +1,6 @@
 //! Facts about this host that the node reports to the managers.
 
+mod changes;
 mod links;
 mod routes;
 
@@ -7,6 +8,7 @@ use std::{collections::BTreeSet, fs, io, path::Path};
 
 use ipnet::IpNet;
 
+pub use changes::address_change;
 pub(crate) use links::ip;
 pub use links::{addresses, is_guest_bridge, machine};
 pub use routes::{Used, used};

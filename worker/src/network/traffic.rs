@@ -150,6 +150,12 @@ impl Traffic {
                 |address| members.get(&address).and_then(|(id, it)| Some((*id, index.party(it)?)));
             for (counter, count) in grown {
                 let ((from, address, port), is_denied) = (counter.connection, counter.is_denied);
+                // `weft doctor` sends these from the task's namespace.
+                if port.is_some_and(|(_, port)| {
+                    weft_overlay::kernel::firewall::probe::is_destination(address, port)
+                }) {
+                    continue;
+                }
                 let Some((sender, source)) = party(from) else { continue };
                 let (kind, unnamed) = match (counter.is_outbound, nodes.contains(&address)) {
                     (false, _) => (v1::FlowKind::Member, address.to_string()),

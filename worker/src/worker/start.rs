@@ -128,7 +128,6 @@ impl Worker {
         running.spawn(vital::endless("images", housekeeping.run()));
         running.spawn(vital::finite("plugins", plugins.run()));
         running.spawn(vital::endless("volume drivers", volume_drivers.run()));
-        running.spawn(vital::endless("memory", crate::host::memory::trim_heaps()));
         Ok(worker)
     }
 

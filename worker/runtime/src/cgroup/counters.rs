@@ -17,10 +17,22 @@ impl Applied {
     }
 
     pub(crate) fn counters(&self) -> ContainerStats {
-        use Controller::{Blkio, Cpuacct, Memory, Pids};
+        use Controller::{Blkio, Memory, Pids};
         let block = |one, two| {
             self.count(Blkio, ("blkio.throttle.io_service_bytes", one), ("io.stat", two))
         };
+        ContainerStats {
+            memory_limit: self.count(Memory, ("memory.limit_in_bytes", ""), ("memory.max", "")),
+            pids: self.count(Pids, ("pids.current", ""), ("pids.current", "")),
+            block_read_bytes: block("Read", "rbytes"),
+            block_written_bytes: block("Write", "wbytes"),
+            ..self.usage()
+        }
+    }
+
+    /// Returns only the processor time and the memory in use.
+    pub(crate) fn usage(&self) -> ContainerStats {
+        use Controller::{Cpuacct, Memory};
         let cpu_unit = if self.v1.contains_key(&Cpuacct) { 1 } else { 1_000 };
         ContainerStats {
             cpu_nanos: cpu_unit
@@ -31,10 +43,6 @@ impl Applied {
                 ("memory.stat", "total_inactive_file"),
                 ("memory.stat", "inactive_file"),
             ),
-            memory_limit: self.count(Memory, ("memory.limit_in_bytes", ""), ("memory.max", "")),
-            pids: self.count(Pids, ("pids.current", ""), ("pids.current", "")),
-            block_read_bytes: block("Read", "rbytes"),
-            block_written_bytes: block("Write", "wbytes"),
             ..ContainerStats::default()
         }
     }

@@ -5,18 +5,47 @@ use std::{collections::BTreeMap, fs};
 use weft_proto::v1::{ContainerStats, InterfaceStats};
 
 use super::Embedded;
-use crate::{ContainerId, NetNamespace, pid};
+use crate::{ContainerId, NetNamespace, cgroup::Applied, pid};
+
+/// The places of a running container's counters.
+#[derive(Debug)]
+pub struct Meter {
+    pid: i32,
+    start: u64,
+    cgroups: Applied,
+    has_network: bool,
+}
 
 impl Embedded {
     /// Returns `None` unless the container runs.
-    pub fn counters(&self, id: &ContainerId) -> Option<ContainerStats> {
+    pub fn meter(&self, id: &ContainerId) -> Option<Meter> {
         let pid = pid::running_pid(&self.layout(id))?;
         let kept = self.kept(id).ok()?;
-        let mut stats = kept.applied.counters();
-        if kept.config.network != NetNamespace::Host {
-            stats.networks = interfaces(pid);
+        Some(Meter {
+            pid,
+            start: pid::start_ticks(pid)?,
+            has_network: kept.config.network != NetNamespace::Host,
+            cgroups: kept.applied,
+        })
+    }
+}
+
+impl Meter {
+    /// Returns `None` if the process has ended.
+    pub fn counters(&self) -> Option<ContainerStats> {
+        self.complete(self.cgroups.counters())
+    }
+
+    /// Like [`Self::counters`], with only processor time, memory in use, and traffic.
+    pub fn usage(&self) -> Option<ContainerStats> {
+        self.complete(self.cgroups.usage())
+    }
+
+    fn complete(&self, mut stats: ContainerStats) -> Option<ContainerStats> {
+        if self.has_network {
+            stats.networks = interfaces(self.pid);
         }
-        Some(stats)
+        (pid::start_ticks(self.pid) == Some(self.start)).then_some(stats)
     }
 }
 

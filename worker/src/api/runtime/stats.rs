@@ -40,7 +40,7 @@ pub(super) fn measure(runtime: &Embedded, chosen: Vec<Chosen>) -> Vec<ContainerS
         sysconf(SysconfVar::_NPROCESSORS_ONLN).ok().flatten().map_or(1, |count| count as u32);
     let measure = |(id, name, found): Chosen| {
         let mut stats = ContainerStats::default();
-        if let Some(counters) = found.and_then(|found| runtime.counters(&found.id)) {
+        if let Some(counters) = found.and_then(|found| runtime.meter(&found.id)?.counters()) {
             stats = counters;
             if !(1..memory).contains(&stats.memory_limit) {
                 stats.memory_limit = memory;
