@@ -3,8 +3,9 @@
 #
 #   FIGURES="flow names"   only these, of: flow create names memory outage run bridge publish connections crowd
 #                          anywhere copies moves million first-answer big-tcp failover stack paths counting
-#                          encrypted engine writes workers images send edge balancing propagation faults labs
+#                          encrypted engine writes workers images send edge balancing propagation faults labs wireguard
 #   PEER=0                 without Docker and the other programs for comparison; does not change the page
+#   PROGRAM=/PATH/weft     another build than that of `make dist`; does not change the page
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -12,7 +13,7 @@ read -ra figures <<<"${FIGURES:-}"
 # Returns whether FIGURES selects a benchmark.
 wanted() { [ ${#figures[@]} -eq 0 ] || [[ " ${figures[*]} " == *" $1 "* ]]; }
 
-if wanted labs || wanted edge || wanted first-answer; then deploy/setup.sh lab; fi
+if wanted labs || wanted wireguard || wanted edge || wanted first-answer; then deploy/setup.sh lab; fi
 export WEFT_LAB_CACHE=${WEFT_LAB_CACHE:-$PWD/target/lab}
 needs=(iperf3:iperf3 dnsperf:dnsperf)
 if wanted encrypted || wanted engine || wanted anywhere; then needs+=(ethtool:ethtool ping:iputils-ping); fi
@@ -20,6 +21,7 @@ if wanted edge; then needs+=(wrk:wrk); fi
 if [ "${PEER:-1}" != 0 ]; then
   needs+=(/usr/sbin/dockerd:docker.io /usr/bin/docker:docker.io iptables:iptables)
   if wanted copies; then needs+=(rsync:rsync); fi
+  if wanted edge; then needs+=(haproxy:haproxy); fi
   if wanted writes; then needs+=(etcd:etcd-server); fi
   if wanted faults; then needs+=(wirefilter:vde-wirefilter vde_switch:vde-switch); fi
   if wanted labs; then needs+=(mn:mininet brctl:bridge-utils); fi
@@ -66,12 +68,10 @@ if [ "${PEER:-1}" != 0 ] && [ ! -d target/peers/docker ]; then
   echo "downloading: Docker of Debian unstable"
   deploy/unpack.sh sid target/peers/docker docker.io docker-cli containerd
 fi
-for figure in writes workers stack encrypted big-tcp; do
-  if [ "${PEER:-1}" != 0 ] && wanted $figure; then deploy/release.sh 0.2.0 release >/dev/null; fi
-done
 
 # A manager has a connection for each simulated worker.
 ulimit -n "$(ulimit -Hn)"
-cargo build --release -p weft --bins --examples
+[ -n "${PROGRAM:-}" ] || make --no-print-directory dist ARCH="$(uname -m)"
+cargo build --release -p weft --examples
 # The benchmark program itself does not need optimisation; the debug profile shares its build with the tests.
-cargo bench --profile dev -p weft-tests --bench figures -- "${figures[@]}" </dev/null
+cargo bench --profile dev --workspace --bench figures -- "${figures[@]}" </dev/null

@@ -47,7 +47,7 @@ pub fn run(bench: &Bench) {
         &[
             Row::ratio(&format!("start of all {count}"), "s", &all(ours), &all(peer)),
             Row::ratio(&format!("start of {BATCH} of them"), "s", &ours.batches, &peer.batches),
-            Row::ratio("daemon, RSS", "MB", &ours.daemon, &peer.daemon),
+            Row::ratio("daemon, memory", "MB", &ours.daemon, &peer.daemon),
             Row::ratio(&format!("all {count} shims, PSS"), "MB", &ours.shims, &peer.shims),
         ],
         &[format!(
@@ -73,6 +73,6 @@ fn memory(engine: &dyn Cluster, found: &mut Results) {
     let sum = |pids: &[i32], file: &str, field: &str| -> f64 {
         pids.iter().filter_map(|pid| megabytes(*pid, file, field)).sum()
     };
-    found.daemon.add(sum(&engine.daemons(1), "status", "VmRSS:"));
+    found.daemon.add(sum(&engine.daemons(1), "status", "RssAnon:"));
     found.shims.add(sum(&shims, "smaps_rollup", "Pss:"));
 }

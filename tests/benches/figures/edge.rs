@@ -1,7 +1,11 @@
-//! The edge beside Caddy and Traefik, each between wrk and the same nginx on one host.
+//! The edge beside four other proxies, each between wrk and the same nginx on one host.
 
 use std::{fs, process::Child, thread, time::Duration};
 
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
 use serde_json::json;
 use weft_edge::{Certificate, Client, Config, Route};
 use weft_tests::{Host, Lab, Output, eventually};
@@ -10,23 +14,39 @@ use crate::{
     cluster::{PATIENCE, spawn_logged},
     figure::Bench,
     image,
-    memory::megabytes,
+    memory::{milliseconds, peak},
     stats::Sample,
 };
 
 const ROUNDS: usize = 3;
 const SECONDS: u64 = 3;
 const REPLACEMENTS: u64 = 8;
-const LOADS: [(&str, &[&str]); 3] = [
+const LOADS: [(&str, &[&str]); 2] = [
     ("HTTPS, 64 connections", &["-c64", "https://localhost/"]),
-    (
-        "HTTPS, a connection for each request",
-        &["-c16", "-HConnection: close", "https://localhost/"],
-    ),
     ("HTTP, 64 connections", &["-c64", "http://localhost/"]),
 ];
 /// By default, wrk counts a response after 2 seconds as an error.
 const TIMEOUT: &str = "--timeout=10s";
+/// Each with a full handshake of TLS 1.3. wrk would resume sessions with some of the proxies.
+const CONNECTIONS: u32 = 500;
+const CURL: &str = "curl -fsk --noproxy '*' --http1.1 --tlsv1.3 --no-sessionid -HConnection:close";
+const NGINX: &str = "/usr/local/lib/weft-tests/servers/usr/sbin/nginx -e stderr -p . -c";
+const NGINX_PROXY: &str =
+    "upstream app { server 127.0.0.1:8080; keepalive 200; keepalive_requests 1000000; }
+server {
+    listen [::]:80 ipv6only=off reuseport; listen [::]:443 ipv6only=off reuseport ssl;
+    ssl_protocols TLSv1.3; ssl_certificate cert.pem; ssl_certificate_key key.pem;
+    proxy_http_version 1.1; proxy_set_header Connection ''; proxy_set_header Host $host;
+    proxy_set_header X-Forwarded-For $remote_addr; proxy_set_header X-Forwarded-Proto $scheme;
+    location / { proxy_pass http://app; }
+}";
+const HAPROXY: &str = "listen app
+    mode http
+    option forwardfor
+    bind :::80 v4v6
+    bind :::443 v4v6 ssl crt both.pem
+    server app 127.0.0.1:8080
+";
 const EDGE: &str = "edge --run-dir . --http [::]:80 --https [::]:443";
 const TRAEFIK: &str = "--entrypoints.http.address=:80 --entrypoints.https.address=:443 \
     --providers.file.filename=routes.yml --global.checknewversion=false";
@@ -52,21 +72,40 @@ https://localhost {
 /// Ends when it is dropped.
 struct Running(Child);
 
+impl Running {
+    /// Returns the process and its workers.
+    fn pids(&self) -> Vec<i32> {
+        let children = fs::read_to_string(format!("/proc/{0}/task/{0}/children", self.0.id()))
+            .unwrap_or_default();
+        [self.0.id().cast_signed()]
+            .into_iter()
+            .chain(children.split(' ').flat_map(str::parse))
+            .collect()
+    }
+
+    fn sum(&self, each: fn(i32) -> f64) -> f64 {
+        self.pids().into_iter().map(each).sum()
+    }
+}
+
 impl Drop for Running {
     fn drop(&mut self) {
-        let _ = (self.0.kill(), self.0.wait());
+        // nginx ends after its workers, which have the ports.
+        let signal = if self.pids().len() > 1 { Signal::SIGTERM } else { Signal::SIGKILL };
+        let _ = (kill(Pid::from_raw(self.0.id().cast_signed()), signal), self.0.wait());
     }
 }
 
 pub fn run(bench: &Bench) {
     let lab = &Lab::new("bench-edge", 1);
     let (host, config) = (lab.host(1), prepare(lab));
-    let nginx = "/usr/local/lib/weft-tests/servers/usr/sbin/nginx -e stderr -p . -c nginx.conf";
-    let _nginx = start(lab, nginx);
+    let _nginx = start(lab, &format!("{NGINX} nginx.conf"));
     let edge = format!("{} {EDGE}", image::release().display());
     let mut proxies = vec![("Weft", edge.clone())];
     if bench.with_peer() {
         let peers = image::built().with_file_name("peers/proxies/bin").display().to_string();
+        proxies.push(("nginx", format!("{NGINX} proxy.conf")));
+        proxies.push(("HAProxy", "haproxy -f haproxy.cfg".to_owned()));
         proxies.push(("Caddy", format!("{peers}/caddy run")));
         proxies.push(("Traefik", format!("{peers}/traefik {TRAEFIK}")));
     }
@@ -83,7 +122,7 @@ pub fn run(bench: &Bench) {
         running
     };
 
-    let mut samples = vec![vec![Sample::default(); proxies.len()]; LOADS.len() + 1];
+    let mut samples = vec![vec![Sample::default(); proxies.len()]; LOADS.len() + 2];
     for _ in 0..ROUNDS {
         for (column, (name, command)) in proxies.iter().enumerate() {
             let running = serve(command);
@@ -92,8 +131,12 @@ pub fn run(bench: &Bench) {
                 assert!(failed <= requests / 10, "{name}: {failed} of {requests} requests failed");
                 samples[row][column].add((requests - failed) as f64 / SECONDS as f64);
             }
-            let peak = megabytes(running.0.id().cast_signed(), "status", "VmHWM:");
-            samples[LOADS.len()][column].add(peak.expect("the proxy runs"));
+            let before = running.sum(milliseconds);
+            host.sh(&format!("{CURL} 'https://localhost/?[1-{CONNECTIONS}]' >/dev/null")).ok();
+            samples[LOADS.len()][column]
+                .add((running.sum(milliseconds) - before) / f64::from(CONNECTIONS));
+            samples[LOADS.len() + 1][column]
+                .add(running.sum(|pid| peak(pid).expect("the proxy runs")));
         }
     }
 
@@ -109,9 +152,11 @@ pub fn run(bench: &Bench) {
     assert_eq!(last, processes.last().map(|it| it.0.id()), "the last process has taken over");
 
     let labels = LOADS.iter().map(|(label, _)| (*label, "requests/s"));
-    let rows =
-        labels.chain([("peak resident memory", "MB")]).zip(&samples).map(|((label, unit), row)| {
-            let ratio = row.get(1).map(|caddy| row[0].ratio_to(caddy).show(""));
+    let rows = labels
+        .chain([("processor time for a new HTTPS connection", "ms"), ("peak memory", "MB")])
+        .zip(&samples)
+        .map(|((label, unit), row)| {
+            let ratio = row.get(1).map(|nginx| row[0].ratio_to(nginx).show(""));
             Vec::from_iter(
                 [label.to_owned()]
                     .into_iter()
@@ -120,7 +165,7 @@ pub fn run(bench: &Bench) {
             )
         });
     let names = proxies.iter().map(|(name, _)| *name);
-    let head = [""].into_iter().chain(names).chain(bench.with_peer().then_some("ratio to Caddy"));
+    let head = [""].into_iter().chain(names).chain(bench.with_peer().then_some("ratio to nginx"));
     let note = format!(
         "{ROUNDS} runs of {SECONDS} s in turns, with HTTP/1.1 and responses of 1 kB. wrk and nginx share the processors with \
          the proxy. While the edge was replaced {REPLACEMENTS} times, {failed} of {requests} requests failed."
@@ -141,13 +186,17 @@ fn prepare(lab: &Lab) -> Config {
     .ok();
     let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
         .map(|it| format!("{it}_temp_path nginx;"));
-    let nginx = format!(
-        "daemon off; master_process off; pid nginx.pid; events {{}} http {{ access_log off; {} \
-         keepalive_requests 1000000; server {{ listen 8080; return 200 {}; }} }}",
-        temporary.concat(),
-        "x".repeat(1000)
-    );
-    write("nginx.conf", &nginx);
+    let nginx = |main: &str, http: &str| {
+        format!(
+            "daemon off; {main} events {{}} http {{ access_log off; keepalive_requests 1000000; {} {http} }}",
+            temporary.concat()
+        )
+    };
+    let app = format!("server {{ listen 8080; return 200 {}; }}", "x".repeat(1000));
+    write("nginx.conf", &nginx("master_process off; pid nginx.pid;", &app));
+    write("proxy.conf", &nginx("worker_processes auto; pid proxy.pid;", NGINX_PROXY));
+    write("haproxy.cfg", HAPROXY);
+    write("both.pem", &(read("cert.pem") + &read("key.pem")));
     write("Caddyfile", CADDYFILE);
     let rule = "Host(`localhost`)";
     let routers = json!({"a": {"rule": rule, "service": "app"}, "b": {"rule": rule, "service": "app", "tls": {}}});

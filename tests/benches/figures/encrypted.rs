@@ -10,7 +10,7 @@ use weft_tests::Lab;
 
 use crate::{
     cluster::{Cluster, PATIENCE},
-    figure::{Bench, PREVIOUS},
+    figure::Bench,
     stats::Sample,
 };
 
@@ -69,22 +69,13 @@ pub fn run(bench: &Bench) {
     let labs = bench.with_peer().then(|| peers::lab("bench-encrypted-peers"));
     let tunnels: Vec<(Peer, Result<Tunnel<'_>, String>)> =
         labs.iter().flat_map(|lab| Peer::ALL.map(|peer| (peer, Tunnel::new(lab, peer)))).collect();
-    let previous = bench.previous(wire::lab("bench-encrypted-previous"), 1);
     let mut paths =
         vec![NamedPath::new("Weft, encrypted", Ok(encrypted)), NamedPath::new(PLAIN, Ok(plain))];
-    if let Some(previous) = previous.as_deref() {
-        let path = prepare(previous, "encrypted", "10.72.0.0/24", "10.72.0.", &["-o", "encrypted"]);
-        paths.insert(1, NamedPath::new(PREVIOUS, path));
-    }
     for (peer, tunnel) in &tunnels {
         let path = tunnel.as_ref().map_err(Clone::clone).and_then(Tunnel::path);
         paths.push(NamedPath::new(peer.name(), path));
     }
-    let all: Vec<&Lab> = [ours.lab()]
-        .into_iter()
-        .chain(previous.as_deref().map(Cluster::lab))
-        .chain(&labs)
-        .collect();
+    let all: Vec<&Lab> = [ours.lab()].into_iter().chain(&labs).collect();
     measure(&mut paths, &all);
     report(bench, &paths, load);
 }

@@ -133,7 +133,8 @@ fn crowd(bench: &Bench) {
         let before = node.cpu_time();
         crowd.idle(IDLE);
         idle.add((node.cpu_time() - before).as_secs_f64() / IDLE.as_secs_f64() * 100.0);
-        memory.add(megabytes(node.pid(), "status", "VmRSS:").expect("the WireGuard process runs"));
+        memory
+            .add(megabytes(node.pid(), "status", "RssAnon:").expect("the WireGuard process runs"));
     }
     let mut crowd = new(MANY);
     let (mut called, mut killed) = (Sample::default(), Sample::default());
@@ -152,7 +153,7 @@ fn crowd(bench: &Bench) {
         let reached = reached.unwrap_or_else(|why| panic!("{why}: {}", node.describe()));
         killed.add((reached - clock).as_secs_f64());
     }
-    memory[2].add(megabytes(node.pid(), "status", "VmRSS:").expect("the WireGuard process runs"));
+    memory[2].add(megabytes(node.pid(), "status", "RssAnon:").expect("the WireGuard process runs"));
     let row = |what: &str, sample: &Sample, unit: &str| [what.to_owned(), sample.show(unit)];
     bench.page.put_table(
         "engine",
@@ -164,9 +165,9 @@ fn crowd(bench: &Bench) {
                 &killed,
                 "s",
             ),
-            row("memory with 1 other node, RSS", &memory[0], "MB"),
-            row("memory with 99 other nodes, RSS", &memory[1], "MB"),
-            row("memory with 199 other nodes, RSS", &memory[2], "MB"),
+            row("memory with 1 other node", &memory[0], "MB"),
+            row("memory with 99 other nodes", &memory[1], "MB"),
+            row("memory with 199 other nodes", &memory[2], "MB"),
             row("idle processor time with 1 other node", &idle[0], "% of a core"),
             row("idle processor time with 99 other nodes", &idle[1], "% of a core"),
         ],

@@ -10,8 +10,6 @@ use crate::{
     swarm::Swarm,
 };
 
-pub const PREVIOUS: &str = "0.2.0";
-
 pub struct Bench {
     pub page: Page,
     with_peer: bool,
@@ -21,7 +19,11 @@ impl Bench {
     /// Includes the peer unless the environment has `PEER=0`.
     pub fn new() -> Self {
         let without = std::env::var_os("PEER").is_some_and(|value| value == "0");
-        let mode = if without { PageMode::PrintOnly } else { PageMode::Update };
+        let mode = if without || std::env::var_os("PROGRAM").is_some() {
+            PageMode::PrintOnly
+        } else {
+            PageMode::Update
+        };
         Self { page: Page::new(mode), with_peer: !without }
     }
 
@@ -33,12 +35,6 @@ impl Bench {
     /// Creates a Weft cluster on the hosts of a lab, on which nothing runs yet.
     pub fn ours_in(&self, lab: Lab, managers: usize) -> Box<dyn Cluster> {
         Box::new(Ours::joined(image::release(), lab, managers))
-    }
-
-    /// Creates a cluster of the previous release, unless peers are excluded.
-    pub fn previous(&self, lab: Lab, managers: usize) -> Option<Box<dyn Cluster>> {
-        let program = image::built().with_file_name("releases").join(PREVIOUS).join("release/weft");
-        self.with_peer.then(|| Box::new(Ours::joined(program, lab, managers)) as Box<dyn Cluster>)
     }
 
     pub fn with_peer(&self) -> bool {

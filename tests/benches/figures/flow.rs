@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use crate::{
     cluster::Cluster,
     encrypted::{load, wire},
-    figure::{Bench, PREVIOUS},
+    figure::Bench,
     manual_overlay::ManualOverlay,
     report::Row,
     stream::{self, Stream},
@@ -33,6 +33,7 @@ pub fn run(bench: &Bench) {
             Row::ratio("against the same path, created manually", "Gbit/s", ours, manual),
             Row::ratio("the same on a network with a VIP", "Gbit/s", with_vip, manual),
             Row::ratio("against Docker Swarm's overlay", "Gbit/s", ours, peer),
+            Row::ratio("the same on a network with a VIP", "Gbit/s", with_vip, peer),
         ],
         &[format!("{}; load {load:.2} at the start.", stream::method())],
     );
@@ -40,22 +41,13 @@ pub fn run(bench: &Bench) {
 
 /// Measures the flow between hosts whose cards have BIG TCP.
 pub fn big_tcp(bench: &Bench) {
-    let lab = || {
-        let lab = wire::lab("bench-big-tcp");
-        lab.hosts().for_each(|host| host.set_gso_max(196_608));
-        lab
-    };
-    let (ours, previous) = (bench.ours_in(lab(), 1), bench.previous(lab(), 1));
+    let lab = wire::lab("bench-big-tcp");
+    lab.hosts().for_each(|host| host.set_gso_max(196_608));
+    let ours = bench.ours_in(lab, 1);
     let [server, client] = [1, 2].map(|host| ours.lab().host(host).holder());
     let link = Stream::open(client, ([10, 99, 0, 1], PORT).into(), server, PORT);
-    let mut paths = vec![prepare(&*ours, 0), link];
-    paths.extend(previous.as_deref().map(|previous| prepare(previous, 0)));
-    let mut found = stream::compare(&Vec::from_iter(&paths));
-    found.resize_with(3, Default::default);
-    let rows = [
-        Row::ratio("against the hosts' own link", "Gbit/s", &found[0], &found[1]),
-        Row::ratio(&format!("against {PREVIOUS}"), "Gbit/s", &found[0], &found[2]),
-    ];
+    let found = stream::compare(&[&prepare(&*ours, 0), &link]);
+    let rows = [Row::ratio("against the hosts' own link", "Gbit/s", &found[0], &found[1])];
     bench.page.put("big-tcp", "other path", &rows, &[format!("{}.", stream::method())]);
 }
 

@@ -26,10 +26,12 @@ pub fn make(lab: &Lab) -> PathBuf {
     root
 }
 
-/// Returns the release build of Weft, which is measured. The benchmark itself is built like the
-/// tests.
+/// Returns the program that is measured. The benchmark itself is built like the tests.
 pub fn release() -> PathBuf {
-    let path = built().with_file_name("release").join("weft");
+    let path = std::env::var_os("PROGRAM").map_or_else(
+        || built().with_file_name("dist").join(format!("weft-{}", std::env::consts::ARCH)),
+        PathBuf::from,
+    );
     assert!(path.exists(), "{} is missing: use `make bench`", path.display());
     path
 }

@@ -1,4 +1,4 @@
-//! Time until a lab is up, beside Mininet.
+//! Time until a lab is up, beside Mininet; and the figures that need VMs.
 
 use std::{
     fs,
@@ -39,6 +39,49 @@ pub fn run(bench: &Bench) {
          bridge have pinged; its hosts run only a shell."
     );
     bench.page.put("labs", "Mininet", &rows, &[method]);
+}
+
+/// Measures an encrypted network between VMs, whose kernels have WireGuard.
+pub fn wireguard(bench: &Bench) {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let node = format!("{{vm: {VM}-minimal, packages: [iperf3, iputils-ping, wireguard-tools]}}");
+    fs::write(dir.path().join("lab.yml"), format!("nodes: {{n1: {node}, n2: {node}}}"))
+        .expect("the directory can be written");
+    let mut command = Command::new(image::release());
+    command.args([
+        "lab",
+        "run",
+        "--name",
+        "bench",
+        "--",
+        "bash",
+        "-c",
+        include_str!("labs/wireguard.sh"),
+        "wireguard.sh",
+    ]);
+    command
+        .arg(image::release())
+        .arg(RUNS.to_string())
+        .current_dir(&dir)
+        .env("WEFT_LAB_DIR", dir.path().join("labs"));
+    let output = command.stderr(Stdio::inherit()).output().expect("the program runs");
+    assert!(output.status.success());
+    let text = String::from_utf8_lossy(&output.stdout);
+    let rows = [("one flow", "Mbit/s", 0), ("round trip", "ms", 1)].map(|(what, unit, column)| {
+        let of =
+            |path| {
+                Sample::from_iter(text.lines().filter_map(|line| {
+                    line.strip_prefix(path)?.split(' ').nth(column)?.parse().ok()
+                }))
+            };
+        Row::ratio(what, unit, &of("weft "), &of("hand "))
+    });
+    bench.page.put(
+        "wireguard",
+        "by hand",
+        &rows,
+        &[format!("{RUNS} runs, in turns, between two VMs with {VM}.")],
+    );
 }
 
 /// Returns the seconds until a lab is up. `keys` are those of each node, after its role.

@@ -2,7 +2,7 @@
 //! some with `cargo bench --profile dev -p weft-tests --bench figures -- NAME...`. The results are
 //! written to `docs/reference/benchmarks.md`. `PEER=0` excludes the peers.
 //!
-//! Root is required, as well as `target/release/weft` and the programs that `deploy/bench.sh`
+//! Root is required, as well as `make dist` and the programs that `deploy/bench.sh`
 //! installs.
 #![forbid(unsafe_code)]
 
@@ -45,7 +45,7 @@ mod volumes;
 use std::process::ExitCode;
 
 /// All figures by name.
-const FIGURES: [(&str, fn(&figure::Bench)); 31] = [
+const FIGURES: [(&str, fn(&figure::Bench)); 32] = [
     ("flow", flow::run),
     ("counting", counting::run),
     ("big-tcp", flow::big_tcp),
@@ -77,6 +77,7 @@ const FIGURES: [(&str, fn(&figure::Bench)); 31] = [
     ("anywhere", anywhere::run),
     ("faults", faults::run),
     ("labs", labs::run),
+    ("wireguard", labs::wireguard),
 ];
 
 fn main() -> ExitCode {

@@ -10,10 +10,9 @@ use weft_tests::{Host, Lab, eventually};
 
 use crate::{
     cluster::{Cluster, PATIENCE, home},
-    figure::{Bench, PREVIOUS},
+    figure::Bench,
     image,
-    memory::megabytes,
-    report::Row,
+    memory::peak,
     stats::Sample,
 };
 
@@ -22,42 +21,35 @@ const ETCD: &str = "http://127.0.0.1:2379";
 
 pub fn writes(bench: &Bench) {
     let cluster = bench.ours("bench-writes", 3, 0);
-    let previous = bench.previous(Lab::new("bench-writes-previous", 3), 3);
     let swarm = bench.peer("bench-writes-peer", 3, 0);
     let etcd = bench.with_peer().then(|| Etcd::start(cluster.lab()));
     let rows = ["1", "64", "256"].map(|clients| {
         let rate = |host, kind, address: &str| load(host, &[kind, address, clients])["writes"];
-        let mut samples = [(); 4].map(|()| Sample::default());
+        let mut samples = [(); 3].map(|()| Sample::default());
         for _ in 0..RUNS {
-            for (at, weft) in [&cluster].into_iter().chain(&previous).enumerate() {
-                samples[at].add(rate(weft.lab().host(1), "weft", &socket(weft.lab().host(1))));
-            }
+            samples[0].add(rate(cluster.lab().host(1), "weft", &socket(cluster.lab().host(1))));
             if let (Some(_), Some(swarm)) = (&etcd, &swarm) {
-                samples[2].add(rate(Etcd::leader(cluster.lab()), "etcd", ETCD));
+                samples[1].add(rate(Etcd::leader(cluster.lab()), "etcd", ETCD));
                 let socket = home(swarm.lab(), swarm.lab().host(1)).join("sock");
-                samples[3].add(rate(swarm.lab().host(1), "swarm", &socket.display().to_string()));
+                samples[2].add(rate(swarm.lab().host(1), "swarm", &socket.display().to_string()));
             }
         }
-        let ratios = [2, 3].map(|peer| samples[0].ratio_to(&samples[peer]));
+        let ratios = [1, 2].map(|peer| samples[0].ratio_to(&samples[peer]));
         let cells = samples.iter().chain(&ratios).map(|sample| sample.show(""));
         Vec::from_iter([clients.to_owned()].into_iter().chain(cells))
     });
-    let head = ["clients", "Weft", PREVIOUS, "etcd", "Swarm", "ratio to etcd", "ratio to Swarm"];
+    let head = ["clients", "Weft", "etcd", "Swarm", "ratio to etcd", "ratio to Swarm"];
     let note = format!("Writes per second; {RUNS} runs of 2 s, in turns.");
     bench.page.put_table("writes", &head, &rows, &[note]);
 }
 
 pub fn workers(bench: &Bench) {
-    let measure = |cluster: Box<dyn Cluster>| {
-        let (host, pid) = (cluster.lab().host(1), cluster.daemons(1)[0]);
-        let token = prepare(&*cluster);
-        host.sh("ip route add local 198.18.0.0/16 dev lo").ok();
-        let mut values = load(host, &["workers", &socket(host), &token, &pid.to_string()]);
-        values.extend(megabytes(pid, "status", "VmHWM:").map(|peak| ("memory".to_owned(), peak)));
-        values
-    };
-    let ours = measure(bench.ours("bench-workers", 1, 0));
-    let previous = bench.previous(Lab::new("bench-workers", 1), 1).map(measure).unwrap_or_default();
+    let cluster = bench.ours("bench-workers", 1, 0);
+    let (host, pid) = (cluster.lab().host(1), cluster.daemons(1)[0]);
+    let token = prepare(&*cluster);
+    host.sh("ip route add local 198.18.0.0/16 dev lo").ok();
+    let mut values = load(host, &["workers", &socket(host), &token, &pid.to_string()]);
+    values.extend(peak(pid).map(|peak| ("memory".to_owned(), peak)));
     let rows = [
         ("1,000 workers join", "s", "join"),
         ("200 services are created and their 20,000 tasks assigned", "s", "fill"),
@@ -67,11 +59,10 @@ pub fn workers(bench: &Bench) {
         ("processor use in 30 idle seconds", "% of a core", "idle"),
         ("peak memory", "MB", "memory"),
     ];
-    let rows = rows.map(|(what, unit, key)| {
-        let [ours, previous] = [&ours, &previous].map(|it| Sample::from_iter(it.get(key).copied()));
-        Row::ratio(what, unit, &ours, &previous)
-    });
-    bench.page.put("workers", PREVIOUS, &rows, &[]);
+    bench.page.put_alone(
+        "workers",
+        &rows.map(|(what, unit, key)| (what, Sample::from_iter([values[key]]).show(unit))),
+    );
 }
 
 pub fn failover(bench: &Bench) {
@@ -98,7 +89,7 @@ pub fn failover(bench: &Bench) {
         .expect("n1 leads");
     let leader = cluster.daemons(1)[0].to_string();
     let values = load(fleet, &["failover", &socket(lab.host(2)), &token, &leader, "5000"]);
-    let peaks = [2, 3].map(|host| megabytes(cluster.daemons(host)[0], "status", "VmHWM:"));
+    let peaks = [2, 3].map(|host| peak(cluster.daemons(host)[0]));
     let show = |value, unit| Sample::from_iter([value]).show(unit);
     let rows = [
         ("5,000 workers join", show(values["join"], "s")),
@@ -110,12 +101,7 @@ pub fn failover(bench: &Bench) {
             show(peaks.into_iter().flatten().fold(0.0, f64::max), "MB"),
         ),
     ];
-    bench.page.put_table(
-        "failover",
-        &["", "Weft"],
-        &rows.map(|(what, it)| [what.to_owned(), it]),
-        &[],
-    );
+    bench.page.put_alone("failover", &rows);
 }
 
 /// Keeps tasks off the managers, and returns the token for workers.
@@ -132,7 +118,7 @@ pub fn socket(host: &Host) -> String {
 
 /// Runs the load generator and returns its measurements.
 pub fn load(host: &Host, args: &[&str]) -> BTreeMap<String, f64> {
-    let program = image::release().with_file_name("examples").join("load").display().to_string();
+    let program = image::built().with_file_name("release/examples/load").display().to_string();
     let argv = [&[program.as_str()], args].concat();
     let output = host.command(&argv).stderr(Stdio::inherit()).output().expect("the program runs");
     let text = String::from_utf8_lossy(&output.stdout);

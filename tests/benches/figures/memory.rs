@@ -91,3 +91,16 @@ pub fn megabytes(pid: i32, file: &str, field: &str) -> Option<f64> {
     let line = text.lines().find_map(|line| line.strip_prefix(field))?;
     line.trim().strip_suffix("kB")?.trim().parse::<f64>().ok().map(|kb| kb / KB_OF_MB)
 }
+
+/// Returns the peak of a process's memory, without the pages of files.
+pub fn peak(pid: i32) -> Option<f64> {
+    Some(megabytes(pid, "status", "VmHWM:")? - megabytes(pid, "status", "RssFile:")?)
+}
+
+/// Returns the processor time of a process so far.
+pub fn milliseconds(pid: i32) -> f64 {
+    let clock = nix::time::clock_getcpuclockid(nix::unistd::Pid::from_raw(pid));
+    std::time::Duration::from(clock.and_then(|it| it.now()).expect("the process runs"))
+        .as_secs_f64()
+        * 1e3
+}

@@ -44,6 +44,13 @@ impl Page {
         self.put_table(name, &["", "Weft", peer, "ratio"], &rows, notes);
     }
 
+    /// Prints and writes a table without a peer.
+    pub fn put_alone(&self, name: &str, rows: &[(&str, String)]) {
+        let rows =
+            Vec::from_iter(rows.iter().map(|(what, value)| [(*what).to_owned(), value.clone()]));
+        self.put_table(name, &["", "Weft"], &rows, &[]);
+    }
+
     /// Prints and writes a table with other columns.
     pub fn put_table(
         &self,

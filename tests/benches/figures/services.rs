@@ -89,7 +89,7 @@ pub fn balancing(bench: &Bench) {
         "services on the network",
         "`run --rm IMAGE nc SERVICE 80`",
         "against a network with one",
-        "worker's daemon, RSS",
+        "worker's daemon, memory",
     ];
     bench.page.put_table("many-services", &head, &costs, &[]);
 }
@@ -107,7 +107,7 @@ fn container_cost(cluster: &dyn Cluster, services: usize) -> [String; 4] {
         start.elapsed().as_secs_f64() * 1e3
     };
     let (times, small) = in_turns(3 * RUNS, || run(NETWORK, "server"), || run(SMALL, "small"));
-    let memory = Sample::from_iter(megabytes(cluster.daemons(2)[0], "status", "VmRSS:"));
+    let memory = Sample::from_iter(megabytes(cluster.daemons(2)[0], "status", "RssAnon:"));
     [services.to_string(), times.show("ms"), times.ratio_to(&small).show(""), memory.show("MB")]
 }
 

@@ -3,45 +3,27 @@
 use std::{collections::BTreeMap, fs, thread::sleep, time::Duration};
 
 use serde_json::json;
-use weft_tests::{Lab, eventually};
+use weft_tests::eventually;
 
 use crate::{
     cluster::{Cluster, PATIENCE},
-    figure::{Bench, PREVIOUS},
-    memory::megabytes,
-    report::Row,
+    figure::Bench,
+    memory::{megabytes, milliseconds, peak},
     stats::Sample,
 };
 
 const UPDATES: usize = 5;
 /// Longer than the interval at which the daemon returns freed memory.
 const CALM: Duration = Duration::from_secs(12);
-const ROWS: [(&str, &str); 7] = [
-    ("RSS with 30 services", "MB"),
-    ("RSS with 300", "MB"),
-    ("RSS after `stack rm`", "MB"),
-    ("peak RSS", "MB"),
-    ("processor time to update one of 30", "ms"),
-    ("to update one of 300", "ms"),
-    ("300 against 30", ""),
-];
+/// Includes two rounds that verify the kernel.
+const IDLE: Duration = Duration::from_secs(60);
 
 pub fn run(bench: &Bench) {
-    let ours = measure(&*bench.ours("bench-stack", 1, 1));
-    let previous = bench.previous(Lab::new("bench-stack", 2), 1).map(|it| measure(&*it));
-    let samples = ours.into_iter().zip(previous.unwrap_or_default());
-    let rows = ROWS
-        .iter()
-        .zip(samples)
-        .map(|((what, unit), (ours, previous))| Row::ratio(what, unit, &ours, &previous));
-    bench.page.put("stack", PREVIOUS, &Vec::from_iter(rows), &[]);
-}
-
-fn measure(cluster: &dyn Cluster) -> [Sample; 7] {
+    let cluster = &*bench.ours("bench-stack", 1, 1);
     let pid = cluster.daemons(1)[0];
     let memory = || {
         sleep(CALM);
-        Sample::from_iter(megabytes(pid, "status", "VmRSS:"))
+        Sample::from_iter(megabytes(pid, "status", "RssAnon:")).show("MB")
     };
     let update = |_| {
         let before = milliseconds(pid);
@@ -53,11 +35,22 @@ fn measure(cluster: &dyn Cluster) -> [Sample; 7] {
         deploy(cluster, count);
         (memory(), Sample::from_iter((0..UPDATES).map(update)))
     });
+    let before = milliseconds(pid);
+    sleep(IDLE);
+    let idle = (milliseconds(pid) - before) / IDLE.as_secs_f64() / 10.0;
     cluster.cli(1, &["stack", "rm", "big"]).ok();
     eventually("the containers are gone", PATIENCE * 3, || cluster.cli(1, &["ps", "-aq"]).is(""));
-    let growth = large.1.ratio_to(&small.1);
-    let peak = Sample::from_iter(megabytes(pid, "status", "VmHWM:"));
-    [small.0, large.0, memory(), peak, small.1, large.1, growth]
+    let rows = [
+        ("processor time to update one of 30", small.1.show("ms")),
+        ("to update one of 300", large.1.show("ms")),
+        ("300 against 30", large.1.ratio_to(&small.1).show("")),
+        ("processor use with 300, when idle", Sample::from_iter([idle]).show("% of a core")),
+        ("memory with 30 services", small.0),
+        ("with 300", large.0),
+        ("after `stack rm`", memory()),
+        ("at its peak", Sample::from_iter(peak(pid)).show("MB")),
+    ];
+    bench.page.put_alone("stack", &rows);
 }
 
 fn deploy(cluster: &dyn Cluster, count: usize) {
@@ -87,10 +80,4 @@ fn deploy(cluster: &dyn Cluster, count: usize) {
         let running = list.lines().filter(|line| *line == "1/1").count();
         if running == count { Ok(()) } else { Err(format!("{running} of {count}")) }
     });
-}
-
-/// Returns utime plus stime of proc_pid_stat(5).
-fn milliseconds(pid: i32) -> f64 {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).expect("the daemon runs");
-    stat.split(' ').skip(13).take(2).flat_map(str::parse::<f64>).sum::<f64>() * 10.0
 }
