@@ -119,6 +119,15 @@ id!(
     AttachmentId
 );
 
+/// Gives the short form of a new ID a letter. It may become a host name, and resolvers take digits
+/// alone for an address.
+pub fn with_letter(mut bytes: [u8; LENGTH]) -> [u8; LENGTH] {
+    if with_hex(&bytes[..SHORT / 2], |text| text.bytes().all(|it| it.is_ascii_digit())) {
+        bytes[0] |= 0xc0;
+    }
+    bytes
+}
+
 /// Returns numbers in the order of the bytes. Comparing arrays calls `memcmp` at every node of a map.
 #[inline]
 fn halves(bytes: &[u8; LENGTH]) -> (u128, u128) {

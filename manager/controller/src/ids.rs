@@ -25,13 +25,20 @@ impl IdSource for SeededIds {
     fn bytes(&mut self) -> [u8; 32] {
         let mut bytes = [0; 32];
         self.0.fill_bytes(&mut bytes);
-        bytes
+        weft_model::id::with_letter(bytes)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn no_short_id_is_a_number() {
+        let mut ids = SeededIds::new([1; 32]);
+        let mut names = (0..5000).map(|_| weft_model::TaskId::from_bytes(ids.bytes()).short());
+        assert_eq!(names.find(|name| name.parse::<u64>().is_ok()), None);
+    }
 
     #[test]
     fn a_seed_determines_the_sequence_and_ids_are_unique() {

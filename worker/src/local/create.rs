@@ -32,7 +32,7 @@ impl LocalEngine {
         mut wire: v1::RunSpec,
         read: impl FnOnce(&v1::RunSpec, &State) -> Result<RunSpec, Rejected> + Send + 'static,
     ) -> Result<CreatedContainer, CallError> {
-        let id = ContainerId::from_bytes(rand::random());
+        let id = ContainerId::from_bytes(weft_model::id::with_letter(rand::random()));
         let is_repeated = request.as_ref().is_some_and(|n| self.state().repeated(n).is_some());
         if let Some(container) = &mut wire.container {
             resolve_host_gateway(&mut container.hosts, &self.state());
