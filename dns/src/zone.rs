@@ -62,7 +62,7 @@ pub enum Synced {
 /// Single labels in use anywhere in the cluster, as keyed hashes. Queries for them are not
 /// forwarded for containers that cannot see them, and nodes do not learn names of networks that
 /// they are not on.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct RemoteNameFilter {
     key: [u8; 16],
     hashes: Arc<BTreeSet<u64>>,
@@ -87,7 +87,7 @@ pub fn remote_name_hash(key: &[u8; 16], label: &str) -> u64 {
 }
 
 /// All data of the resolver. Immutable and cheap to read.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Zones {
     networks: BTreeMap<String, Network>,
     subnets: BTreeSet<IpNet>,
@@ -128,7 +128,7 @@ impl Zones {
 }
 
 /// One network, in the form used for answers.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Network {
     pub(crate) name: String,
     pub(crate) subnets: Vec<IpNet>,
@@ -141,7 +141,7 @@ pub(crate) struct Network {
 }
 
 /// Names and their reverse records, in the form used for answers.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 struct Names {
     addresses: BTreeMap<String, Addresses>,
     pointers: BTreeMap<IpAddr, Vec<u8>>,

@@ -188,8 +188,7 @@ fn differences(host: &Host, state: &State) -> Vec<String> {
     let mut found = Vec::new();
     let assignments = AssignmentIndex::new(&wanted);
     let services = ServiceTables::of(&assignments);
-    if format!("{:?}", worker.names().zones())
-        != format!("{:?}", NetworkView::of(&assignments).zones(&services, Default::default()))
+    if *worker.names().zones() != NetworkView::of(&assignments).zones(&services, Default::default())
     {
         found.push("DNS names differ from the state".to_owned());
     }

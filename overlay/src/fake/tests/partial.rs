@@ -95,6 +95,22 @@ proptest! {
     }
 
     #[test]
+    fn stale_connections_end_although_a_partial_round_has_failed(params in params(), passing in 0..8usize) {
+        let mut reconciler = KernelReconciler::new(kernel());
+        let mut desired = dataplane(&Params { backends: 1, remotes: 0, ..params });
+        apply(&mut reconciler, &desired, Scope::Full);
+        let vips = std::sync::Arc::new(Vips::from([(ip("10.0.0.200".into()), Vec::new())]));
+        desired.sandboxes.values_mut().for_each(|it| it.vips = vips.clone());
+        reconciler.kernel().failures = std::iter::repeat_n(false, passing).chain([true; 99]).collect();
+        apply(&mut reconciler, &desired, Scope::Changed([].into()));
+        reconciler.kernel().failures.clear();
+        let retried = reconciler.reconcile(&desired, Completeness::Complete, &Scope::Changed([].into())).executed;
+        let ended = BTreeSet::from_iter(retried.iter().filter(|op| matches!(op.object, Object::Flows(_))).map(|op| &op.netns));
+        // Each of the three sandboxes takes two operations: the element, then the connections.
+        prop_assert_eq!(ended.len(), 3 - passing / 2);
+    }
+
+    #[test]
     fn slices_repair_silent_changes_in_every_sandbox(count in 1..12usize) {
         let (mut kernel, mut desired) = (kernel(), Dataplane::default());
         for key in (0..count).map(|number| format!("s{number}")) {
