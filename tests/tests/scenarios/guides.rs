@@ -46,7 +46,7 @@ pub fn follow(laptop: &Laptop, page: &str, heading: &str) {
     }
 }
 
-/// Busybox stands in for nginx.
+/// Busybox stands in for nginx and PostgreSQL.
 #[test]
 fn first_task_of_the_most_used_guides_prints_what_they_show() {
     let lab = Lab::new("guides", 2);
@@ -59,11 +59,30 @@ fn first_task_of_the_most_used_guides_prints_what_they_show() {
     laptop
         .sh(r#"printf '#!/bin/sh\nexec ssh root@n1 curl "$@"' >bin/curl; chmod +x bin/curl"#)
         .ok();
-    for guide in ["containers", "services", "publishing", "secrets", "volumes", "nodes", "networks"]
-    {
+    for guide in [
+        "containers",
+        "services",
+        "publishing",
+        "secrets",
+        "volumes",
+        "nodes",
+        "images",
+        "stacks",
+        "networks",
+        "virtual-machines",
+        "autolock",
+    ] {
         let page =
             fs::read_to_string(format!("{}/../docs/guides/{guide}.md", env!("CARGO_MANIFEST_DIR")))
                 .unwrap();
+        if guide == "stacks" {
+            let file = page
+                .split("```")
+                .nth(1)
+                .and_then(|it| it.strip_prefix("yaml"))
+                .expect("a stack file");
+            laptop.sh(&format!("cd work; weft tag nginx nginx:1.27; weft tag nginx postgres:17; echo x >password.txt; cat >shop.yml <<'E'{file}E")).ok();
+        }
         follow(&laptop, &page, "# ");
         laptop.sh("weft service ls -qf name=web | xargs -r weft service rm").ok();
     }
