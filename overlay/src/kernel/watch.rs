@@ -34,7 +34,7 @@ pub struct Dirty {
     names: BTreeMap<i32, Option<String>>,
 }
 
-/// What may have changed.
+/// The objects of the host and the sandboxes that notifications have named.
 #[derive(Debug, Default)]
 pub struct Changed {
     pub in_host: HostEvents,
@@ -46,7 +46,7 @@ pub struct Changed {
 }
 
 impl Dirty {
-    /// Takes what may have changed. `None` if events were lost: everything may have.
+    /// Takes the reported changes. `None` if events were lost: anything may have changed.
     pub fn take(&mut self) -> Option<Changed> {
         let changed = std::mem::take(&mut self.changed);
         (!std::mem::take(&mut self.lost)).then_some(changed)

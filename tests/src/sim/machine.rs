@@ -63,7 +63,7 @@ pub(super) struct Inner {
     /// Whether containers end by themselves, and operations of the runtime fail at random.
     pub(super) random_faults: bool,
     pub(super) changes: u64,
-    /// What the kernel's events have reported.
+    /// Notifications that the reconciler has not taken yet.
     pub(super) changed: weft_overlay::kernel::watch::Changed,
     /// Operations that a full round would take after a partial one.
     pub(super) missed: Vec<String>,
