@@ -198,7 +198,7 @@ impl<K: Kernel> KernelReconciler<K> {
             facts,
             is_complete,
         });
-        self.touched.clear();
+        self.touched = report.unreachable.keys().flatten().cloned().collect();
         if is_complete {
             self.known_vips.retain(|key| desired.sandboxes.contains_key(key));
             let keep = desired.sandboxes.iter();

@@ -127,3 +127,22 @@ proptest! {
         prop_assert_eq!((repairs[0], repairs.iter().sum::<usize>()), (count.min(4), count));
     }
 }
+
+#[test]
+fn unreadable_sandbox_stays_troubled_until_it_has_been_read() {
+    let (attachments, vips, dns_port) = Default::default();
+    let sandbox = Sandbox { netns: NetnsRef("s0".into()), attachments, vips, dns_port };
+    let desired = Dataplane { sandboxes: [("s0".into(), sandbox)].into(), ..Dataplane::default() };
+    let mut reconciler = KernelReconciler::new(kernel());
+    apply(&mut reconciler, &desired, Scope::Full);
+    reconciler.kernel().close_sandbox("s0");
+    reconciler.notify(Changed { otherwise: ["s0".into()].into(), ..Changed::default() });
+    for is_back in [false, false, true] {
+        if is_back {
+            reconciler.kernel().open_sandbox("s0");
+        }
+        let report =
+            reconciler.reconcile(&desired, Completeness::Complete, &Scope::Changed([].into()));
+        assert_eq!(report.is_settled(), is_back);
+    }
+}
