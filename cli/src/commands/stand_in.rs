@@ -17,14 +17,17 @@ pub(super) async fn container(client: &Client, name: String) -> String {
         return name;
     }
     let request = v1::GetContainerRequest { container: name.clone() };
-    match client.containers().get(request).await {
-        Err(status)
-            if status.code() == Code::NotFound || weft_client::status::is_forbidden(&status) =>
-        {
-            task(client, &name).await.map_or(name, |task| task.id)
+    let may_be_service = match client.containers().get(request).await {
+        // A name such as `db` can also begin one ID, or several.
+        Ok(found) => found.into_inner().container.is_some_and(|found| {
+            found.name != name && found.id.starts_with(&name) && name.len() < docker::SHORT_ID
+        }),
+        Err(status) => {
+            matches!(status.code(), Code::NotFound | Code::InvalidArgument)
+                || weft_client::status::is_forbidden(&status)
         }
-        _ => name,
-    }
+    };
+    if may_be_service { task(client, &name).await.map_or(name, |task| task.id) } else { name }
 }
 
 /// Returns the first running task of the service with exactly this name, or else its last one that

@@ -36,6 +36,12 @@ fn failing_update_and_lost_node_are_shown() {
     assert_eq!(sh("weft exec db echo here; weft logs db").ok(), "here");
     assert_eq!(shell(&lab, 2, "weft exec db echo here").ok(), "here");
     sh("weft stop db").refused(1, &["no such container", "did you mean its task db.1"]);
+    let other = sh("weft run -d --stop-signal KILL -e WHO=container $IMAGE sleep 1000").ok();
+    let (name, who) = (&other[..11], format!("weft exec {} sh -c 'echo $WHO'", &other[..11]));
+    assert_eq!(sh(&who).ok(), "container");
+    sh(&format!("{create} --name {name} -e WHO=service $IMAGE sleep 1000")).ok();
+    assert_eq!(sh(&who).ok(), "service");
+    sh(&format!("weft service rm {name} && weft rm -f {other}")).ok();
 
     sh("weft service update --update-order start-first --args 'no-such-program' db")
         .refused(1, &["the update is paused due to"]);
