@@ -66,6 +66,8 @@ impl Rights {
     }
 
     fn change_root(&self, run_dir: &Path) -> io::Result<()> {
+        // In a static program, the first draw opens /dev/urandom, and all later ones use that file.
+        let _: u8 = rand::random();
         let root = std::path::absolute(run_dir)?.join(format!("root.{}", std::process::id()));
         fs::create_dir_all(&root)?;
         let entered = match self.opens_tun {
