@@ -28,7 +28,7 @@ use weft_os::confine::WIRE;
 use crate::{
     engine::Engine,
     message::{self, Call, Request, Response, VERSION},
-    sys::{confine, lock, receive_descriptor},
+    sys::{confine, exit_on_panic, lock, receive_descriptor},
 };
 
 pub const SOCKET: &str = "wire.sock";
@@ -197,6 +197,7 @@ fn with_causes(error: &dyn std::error::Error) -> String {
 /// Entry point of `weft wire --run-dir DIR`: takes the arguments after `wire`, and returns when the
 /// engine has stopped.
 pub fn main(words: impl IntoIterator<Item = OsString>) -> ExitCode {
+    exit_on_panic();
     let words: Vec<OsString> = words.into_iter().collect();
     let result = match words.as_slice() {
         [flag, dir] if flag == "--run-dir" => {

@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     Key, message,
-    sys::{Poller, Wake, confine, receive_descriptor},
+    sys::{Poller, Wake, confine, exit_on_panic, receive_descriptor},
 };
 
 /// The first argument of the process.
@@ -49,6 +49,7 @@ enum Change {
 
 /// Entry point of `weft gateway`, whose standard output is the socket that the daemon connects to.
 pub fn main(run_dir: &Path) -> ExitCode {
+    exit_on_panic();
     let Err(error) = run(run_dir) else { return ExitCode::SUCCESS };
     // Writing fails if the daemon that started this process is gone.
     let _ = writeln!(io::stderr(), "error: {VERB}: {error}");

@@ -23,6 +23,16 @@ pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// Makes a panic of any thread end the process, so that the daemon starts another. Otherwise the
+/// process would go on answering the daemon while no packet passes.
+pub fn exit_on_panic() {
+    let print = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        print(panic);
+        std::process::exit(101);
+    }));
+}
+
 /// Gives up root where the host allows that. Elsewhere `weft doctor` names the process.
 pub fn confine(rights: &weft_os::confine::Rights, run_dir: &Path) {
     if let Err(error) = rights.confine(run_dir) {
