@@ -3,10 +3,13 @@
 
 use std::{
     fs,
-    io::{Read as _, Write as _},
+    io::{self, Write as _},
     net::TcpStream,
     os::unix::fs::MetadataExt as _,
     path::Path,
+    sync::mpsc,
+    thread,
+    time::Duration,
 };
 
 use weft_tests::{Host, Lab, TIMEOUT, eventually, inside, weft_binary};
@@ -59,17 +62,9 @@ impl<'a> Traffic<'a> {
             Load::start([1, 1, 2, 2].map(|n| (lab.outside_pid(), format!("10.99.0.{n}:8060"))));
         for host in [lab.host(2), lab.host(1)] {
             host.stop();
-            let address = (host.ip(), 80);
-            let mut request = self
-                .has_all
-                .then(|| inside(lab.outside_pid(), || TcpStream::connect(address)).unwrap());
-            request.iter_mut().for_each(|it| it.write_all(b"GET /passwd HTTP/1.0\r\n").unwrap());
-            start(host);
-            if let Some(mut request) = request {
-                let mut answer = String::new();
-                request.write_all(b"Host: site.test\r\n\r\n").unwrap();
-                request.read_to_string(&mut answer).unwrap();
-                assert!(answer.contains("root"), "{answer}");
+            match self.has_all {
+                true => during_a_request(lab, host, || start(host)),
+                false => start(host),
             }
             lab.nodes_ready(2);
             leaves_no_process_of(host, old);
@@ -85,6 +80,24 @@ impl<'a> Traffic<'a> {
         }
         weft(self.lab, "service rm echo").ok();
     }
+}
+
+/// Runs `change` between two lines of a request to the edge, which must answer it.
+fn during_a_request(lab: &Lab, host: &Host, change: impl FnOnce()) {
+    let address = (host.ip(), 80);
+    let mut request = inside(lab.outside_pid(), || TcpStream::connect(address)).unwrap();
+    request.write_all(b"GET /passwd HTTP/1.0\r\n").unwrap();
+    let (changing, changed) = mpsc::channel::<()>();
+    let client = thread::spawn(move || {
+        // The edge waits ten seconds for headers, and a busy machine can need longer for the change.
+        let _ = changed.recv_timeout(Duration::from_secs(8));
+        request.write_all(b"Host: site.test\r\n\r\n").unwrap();
+        io::read_to_string(request).unwrap()
+    });
+    change();
+    drop(changing);
+    let answer = client.join().unwrap();
+    assert!(answer.contains("root"), "{} answered {answer:?}", host.name());
 }
 
 fn reaches_port(lab: &Lab) {
