@@ -2,7 +2,7 @@
 # Runs the benchmarks and writes the results to docs/reference/benchmarks.md.
 #
 #   FIGURES="flow names"   only these, of: flow create names memory outage run bridge publish connections crowd
-#                          anywhere copies moves million first-answer big-tcp failover stack paths counting
+#                          anywhere copies moves first-answer big-tcp failover stack paths counting
 #                          encrypted engine writes workers images send edge balancing propagation faults labs wireguard
 #   PEER=0                 without Docker and the other programs for comparison; does not change the page
 #   PROGRAM=/PATH/weft     another build than that of `make dist`; does not change the page
@@ -72,6 +72,6 @@ fi
 # A manager has a connection for each simulated worker.
 ulimit -n "$(ulimit -Hn)"
 [ -n "${PROGRAM:-}" ] || make --no-print-directory dist ARCH="$(uname -m)"
-cargo build --release -p weft --examples
+cargo build --profile lto -p weft --examples
 # The benchmark program itself does not need optimisation; the debug profile shares its build with the tests.
 cargo bench --profile dev --workspace --bench figures -- "${figures[@]}" </dev/null

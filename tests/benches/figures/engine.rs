@@ -1,4 +1,4 @@
-//! Performance of the userspace WireGuard process, also with many nodes at once. The benchmark
+//! Performance of the userspace WireGuard process with many nodes at once. The benchmark
 //! controls it as the daemon does, without a daemon.
 
 mod crowd;
@@ -11,26 +11,11 @@ use std::{
 
 use weft_tests::{Lab, eventually, inside};
 
-use crate::{
-    cluster::PATIENCE,
-    encrypted::{
-        load,
-        path::Path,
-        wire::{self, Offloads},
-    },
-    figure::Bench,
-    memory::megabytes,
-    stats::Sample,
-};
+use crate::{cluster::PATIENCE, encrypted::wire, figure::Bench, memory::megabytes, stats::Sample};
 
 use crowd::{Crowd, ENGINE};
 use node::{Node, address, mac, ports, shown};
 
-/// Runs per number of lanes, in turns.
-const RUNS: usize = 3;
-const LANES: [u16; 2] = [1, 2];
-/// Concurrent flows, enough to use every lane.
-const FLOWS: &str = "8";
 /// Other nodes in the largest cluster.
 const MANY: u16 = 199;
 /// Other nodes in the cluster for the second memory measurement.
@@ -40,78 +25,11 @@ const ROUNDS: usize = 5;
 const LIMIT: Duration = Duration::from_secs(30);
 /// Duration of the measurement without traffic.
 const IDLE: Duration = Duration::from_secs(10);
-/// TCP payload of a packet of 1,390 bytes: the headers of IPv4 and TCP have 20 bytes each, the
-/// timestamps 12.
-const SEGMENT: f64 = 1390.0 - 52.0;
 /// UDP port without a listener.
 const DISCARD: u16 = 9;
 
-pub fn run(bench: &Bench) {
-    let before = load();
-    lanes(bench, before);
-    crowd(bench);
-}
-
-/// Measures two nodes with one and with two lanes.
-fn lanes(bench: &Bench, before: f64) {
-    let lab = wire::lab("bench-engine");
-    wire::set_offloads(&lab, Offloads::On);
-    let mut nodes = [1, 2].map(|number| Node::new(&lab, number));
-    let mut found: [Results; 2] = Default::default();
-    let mut path = None;
-    for _ in 0..RUNS {
-        for (lanes, found) in LANES.into_iter().zip(&mut found) {
-            for node in &mut nodes {
-                node.restart();
-            }
-            for (node, other) in nodes.iter().zip([2, 1]) {
-                node.set(lanes, &[(other, host(&lab, other), ports(lanes))]);
-            }
-            let path = path.get_or_insert_with(|| {
-                let pids = [nodes[0].container_pid(), nodes[1].container_pid()];
-                Path::new(&lab, pids, &address(1).to_string())
-                    .expect("the path between the containers works")
-            });
-            found.add(path, &nodes);
-        }
-    }
-    let [one, two] = &found;
-    let row = |what: &str, unit: &str, of: fn(&Results) -> &Sample| {
-        vec![what.to_owned(), of(one).show(unit), of(two).show(unit)]
-    };
-    let rows = [
-        row("8 TCP flows", "Gbit/s", |found| &found.rate),
-        row("processor time of both WireGuard processes per packet", "ns", |found| &found.packet),
-        row("cores used by both WireGuard processes", "", |found| &found.cores),
-    ];
-    let note = format!(
-        "{RUNS} runs, in turns; load {before:.1} at the start. Processor time covers sending and receiving a packet of 1,390 bytes. \
-         Both processes, the containers and iperf3 share the cores of one machine."
-    );
-    bench.page.put_table("engine-lanes", &["", "one lane", "two lanes"], &rows, &[note]);
-}
-
-#[derive(Default)]
-struct Results {
-    rate: Sample,
-    packet: Sample,
-    cores: Sample,
-}
-
-impl Results {
-    fn add(&mut self, path: &Path<'_>, nodes: &[Node<'_>; 2]) {
-        let cpu_time = || nodes.iter().map(Node::cpu_time).sum::<Duration>();
-        let (before, clock) = (cpu_time(), Instant::now());
-        let bytes = path.bytes(FLOWS);
-        let (cpu_time, wall) = ((cpu_time() - before).as_secs_f64(), clock.elapsed().as_secs_f64());
-        self.rate.add(bytes * 8.0 / wall / 1e9);
-        self.packet.add(cpu_time * 1e9 / (bytes / SEGMENT));
-        self.cores.add(cpu_time / wall);
-    }
-}
-
 /// Measures one node with all other nodes of a large cluster.
-fn crowd(bench: &Bench) {
+pub fn run(bench: &Bench) {
     let lab = wire::lab("bench-engine-crowd");
     let mut node = Node::new(&lab, ENGINE);
     let others: Vec<_> = (1..=MANY)

@@ -45,7 +45,7 @@ mod volumes;
 use std::process::ExitCode;
 
 /// All figures by name.
-const FIGURES: [(&str, fn(&figure::Bench)); 32] = [
+const FIGURES: [(&str, fn(&figure::Bench)); 31] = [
     ("flow", flow::run),
     ("counting", counting::run),
     ("big-tcp", flow::big_tcp),
@@ -65,7 +65,6 @@ const FIGURES: [(&str, fn(&figure::Bench)); 32] = [
     ("images", images::run),
     ("copies", volumes::copies),
     ("moves", volumes::moves),
-    ("million", volumes::million),
     ("send", send::run),
     ("edge", edge::run),
     ("bridge", bridge::bridge),

@@ -105,27 +105,6 @@ fn stops(log: &Path, move_between: impl Fn(usize, usize)) -> Sample {
     [(1, 2, 1), (2, 1, 3)].into_iter().map(gap).collect()
 }
 
-/// Measures the memory of a daemon that makes a backup, and so is both source and target.
-pub fn million(bench: &Bench) {
-    let ours = bench.ours("bench-million", 1, 0);
-    let (host, files) = (ours.lab().host(1), shrunk(1_000_000));
-    // A disk would take minutes.
-    let volumes = host.state_dir().join("volumes").display().to_string();
-    host.sh(&format!("mkdir -p {volumes}; mount -t tmpfs -o nr_inodes=0 none {volumes}")).ok();
-    let data = volume(&*ours, "many");
-    host.sh(&format!("cd {}; seq -f %032.0f {files} | xargs touch", data.display())).ok();
-    let peak = || -> Option<f64> {
-        let status = fs::read_to_string(format!("/proc/{}/status", ours.daemons(1)[0])).ok()?;
-        let kilobytes = status.split_once("VmHWM:")?.1.split_whitespace().next()?;
-        Some(kilobytes.parse::<f64>().ok()? * 1024.0 / 1e6)
-    };
-    let before = Sample::from_iter(peak());
-    ours.cli(1, &["volume", "backup", "many", "-o", "/dev/null"]).ok();
-    let what = format!("the daemon's peak, with a backup of {files} files in one directory");
-    let row = Row::ratio(&what, "MB", &Sample::from_iter(peak()), &before);
-    bench.page.put("million", "before", &[row], &[]);
-}
-
 fn limit_links(lab: &Lab) {
     for host in lab.hosts() {
         host.sh("tc qdisc add dev eth0 root tbf rate 1gbit burst 1m latency 20ms").ok();

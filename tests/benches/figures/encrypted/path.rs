@@ -69,15 +69,6 @@ impl<'a> Path<'a> {
         self.iperf(&["-P", count, "-t", SHORT, "-O", OMITTED], rate)
     }
 
-    /// Returns the number of bytes that `count` concurrent TCP flows transfer, including the start.
-    pub fn bytes(&self, count: &str) -> f64 {
-        self.iperf(&["-P", count, "-t", SECONDS], |text| {
-            let value: serde_json::Value =
-                serde_json::from_str(text).map_err(|error| error.to_string())?;
-            value["end"]["sum_received"]["bytes"].as_f64().ok_or_else(|| text.to_owned())
-        })
-    }
-
     /// Returns the number of received UDP packets per second. They have `bytes` bytes and are sent
     /// at `rate` bit/s; 0 is unlimited.
     pub fn packets(&self, bytes: &str, rate: &str) -> f64 {
