@@ -93,9 +93,9 @@ impl std::fmt::Display for Output {
     }
 }
 
-/// Returns the path of the program under test: `target/PROFILE/weft`.
+/// Returns the path of the program under test: `$WEFT_PROGRAM`, or `target/PROFILE/weft`.
 pub fn weft_binary() -> PathBuf {
-    let path = built("weft");
+    let path = std::env::var_os("WEFT_PROGRAM").map_or_else(|| built("weft"), PathBuf::from);
     assert!(path.exists(), "program {} is missing: build it with `make build`", path.display());
     path
 }

@@ -114,7 +114,7 @@ fn browser_follows_links_updates_and_logs() {
     browser.open(PAGE);
     browser.shows(&["All nodes and services are healthy"]);
     ["Stacks", "shop", "shop_web"].into_iter().for_each(|link| browser.click(link));
-    browser.shows(&["Service shop_web", "listening", "Last 5 minutes, peak"]);
+    browser.shows(&["Service shop_web", "listening", "5 min ago"]);
     assert_eq!(browser.script("location.hash"), "#/services/shop_web");
     let write = |script: &str| lab.host(1).weft(&["exec", "shop_web.2", "sh", "-c", script]).ok();
     write(r#"exec >/proc/1/fd/2; seq 50000; echo '"quoted" <img src=x>'"#);

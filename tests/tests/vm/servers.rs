@@ -69,15 +69,11 @@ fn machines(outside: &weft_tests::Lab, laptop: &Laptop) -> Lab {
     lab
 }
 
-/// `WEFT_DIST` names a program of `make dist` to use in place of the debug build.
 #[test]
 #[ignore = "soak: emulates machines"]
 fn two_commands_end_in_https() {
     let outside = weft_tests::Lab::new("two-commands", 0);
     let laptop = outside.servers();
-    if let Some(program) = std::env::var_os("WEFT_DIST") {
-        laptop.runs(&crate::lab::root().join(program));
-    }
     let ca = laptop.prepare_shop(&outside, &ADDRESSES);
     let lab = machines(&outside, &laptop);
 

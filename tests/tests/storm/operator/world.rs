@@ -65,9 +65,6 @@ impl World {
             host.add_disk();
             host.shorten_timers();
             host.clock("+0");
-            if let Some(program) = std::env::var_os(PROGRAM) {
-                host.runs(program.as_ref());
-            }
         }
         let witness = lab.dir().join("witness");
         let world = Self {
