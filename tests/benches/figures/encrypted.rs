@@ -52,11 +52,7 @@ struct NamedPath<'a> {
 pub fn run(bench: &Bench) {
     let load = load();
     let ours = bench.ours_in(wire::lab("bench-encrypted"), 1);
-    let plain = prepare(&*ours, "plain", "10.71.0.0/24", "10.71.0.", &[]);
     let encrypted = prepare(&*ours, "encrypted", "10.72.0.0/24", "10.72.0.", &["-o", "encrypted"]);
-    let plain = plain.expect("a plain overlay works");
-    let packets = wire::count_unencrypted(ours.lab(), || plain.round_trip());
-    assert!(packets > 0, "no packets of the plain overlay were counted");
     let encrypted = match encrypted {
         Ok(path) => path,
         Err(said) => {
@@ -66,6 +62,11 @@ pub fn run(bench: &Bench) {
     };
     let packets = wire::count_unencrypted(ours.lab(), || encrypted.round_trip());
     assert_eq!(packets, 0, "packets of the encrypted overlay were sent unencrypted");
+    // Only now, because the probes of a plain network would be counted above.
+    let plain = prepare(&*ours, "plain", "10.71.0.0/24", "10.71.0.", &[]);
+    let plain = plain.expect("a plain overlay works");
+    let packets = wire::count_unencrypted(ours.lab(), || plain.round_trip());
+    assert!(packets > 0, "no packets of the plain overlay were counted");
     let labs = bench.with_peer().then(|| peers::lab("bench-encrypted-peers"));
     let tunnels: Vec<(Peer, Result<Tunnel<'_>, String>)> =
         labs.iter().flat_map(|lab| Peer::ALL.map(|peer| (peer, Tunnel::new(lab, peer)))).collect();
