@@ -114,12 +114,13 @@ pub const DIFFERENCES: &[Difference] = &[
         example: &[THREE, Constrain(true)],
         explains: |step| {
             let states = (step.weft.update(), step.swarm.update());
-            // Swarm does not end the rollback of a global service whose nodes are all paused.
+            // Swarm does not end the rollback of a global service whose tasks are all on paused
+            // nodes, even if it starts one on another node.
             let never_ends = states.1 == "rollback_started"
                 && ["", "completed", "rollback_completed"].contains(&states.0);
             step.agrees_but_for_the_update()
                 && (matches!(states, ("completed", "") | ("" | "completed", "rollback_completed"))
-                    || (never_ends && untouched(step)))
+                    || (never_ends && step.weft.kept == step.before))
         },
     },
     Difference {
