@@ -25,7 +25,8 @@ fn main() -> io::Result<()> {
         return Err(io::Error::other("this release is broken"));
     }
     let volume = env::args().nth(1).ok_or(io::Error::other("usage: ledger VOLUME"))?;
-    let node = env::var("NODE").map_err(io::Error::other)?;
+    // The host name is that of the node: `weft compose` expands no templates in variables.
+    let node = fs::read_to_string("/proc/sys/kernel/hostname")?.trim_end().to_owned();
     let mut journal = File::options().append(true).open("/witness/journal")?;
     let mut report = |text: &str| journal.write_all(format!("{volume} {node} {text}\n").as_bytes());
 

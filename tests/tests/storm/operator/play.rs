@@ -173,9 +173,10 @@ impl World {
             // A refusal changes nothing, but an error during a fault leaves the outcome open.
             if code.is_none_or(|code| code == 0) || !self.is_calm {
                 let skipped = if line.starts_with("--node") { 2 } else { 0 };
+                // After a restore on another node, the former copy keeps its name.
+                let suffix = if said.contains("is not used any more") { "" } else { ".replaced-" };
                 let aside = self.witness.accounts.iter().filter(|(volume, account)| {
-                    let mut copies =
-                        self.copies(&format!("{volume}.replaced-"), volume).into_iter();
+                    let mut copies = self.copies(&format!("{volume}{suffix}"), volume).into_iter();
                     copies.any(|copy| account.owed.missing_in(&copy) == 0)
                 });
                 let aside = Vec::from_iter(aside.map(|(volume, _)| *volume));

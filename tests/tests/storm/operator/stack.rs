@@ -72,7 +72,7 @@ impl Stack {
     pub fn store(&self) -> String {
         let (Self { rootfs, witness, .. }, (volume, port)) = (self, LEDGERS[1]);
         format!(
-            "--name store -p {port}:80 -e NODE={{{{.Node.Hostname}}}} \
+            "--name store -p {port}:80 --hostname {{{{.Node.Hostname}}}} \
              -e SERVICE={{{{.Service.ID}}}} --mount src={volume},dst=/d \
              --mount type=bind,src={witness},dst=/witness --stop-grace-period 3s --restart-delay 500ms \
              --update-monitor 500ms --rollback-monitor 500ms {rootfs} ledger {volume}"
@@ -85,7 +85,8 @@ impl Stack {
             "db" => json!({
                 "image": self.rootfs,
                 "command": ["ledger", volume],
-                "environment": { "NODE": "{{.Node.Hostname}}", "SERVICE": "{{.Service.ID}}" },
+                "hostname": "{{.Node.Hostname}}",
+            "environment": { "SERVICE": "{{.Service.ID}}" },
                 "ports": [format!("{port}:80")],
                 "volumes": [format!("{volume}:/d"), format!("{}:/witness", self.witness)],
             }),
