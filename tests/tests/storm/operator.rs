@@ -72,6 +72,18 @@ fn top_sees_a_lost_node_that_the_managers_cannot_record() {
 }
 
 #[test]
+fn restored_managers_learn_of_a_task_that_ended_under_an_earlier_daemon() {
+    let script = [
+        "found 1",
+        "weft volume move data n3; settle; weft cluster backup cluster.backup",
+        "weft service update --force @db; settle",
+        "kill-daemon n3; settle",
+        "restore-cluster",
+    ];
+    assert!(passes("forgotten", script.map(str::to_owned).into(), 0), "the script fails");
+}
+
+#[test]
 #[ignore = "soak: takes ten minutes"]
 fn fresh_seeds() {
     let end = Instant::now() + Duration::from_secs(setting(SECONDS).unwrap_or(600));

@@ -41,8 +41,18 @@ pub(super) async fn run(
         config.map_or_else(Vec::new, |config| volumes::anonymous(&config.spec.mounts));
     let driver = ContainerDriver { context, holder: Holder::Task(id), id: make::container_id(id) };
     let first = wanted.borrow_and_update().clone();
+    let is_over = |task: &Task| task.status.state.is_final() && task.released;
     match first {
-        Some(task) if task.status.state.is_final() && task.released => {}
+        Some(task) if is_over(&task) => {
+            // Managers that are restored from a backup may not know of the end.
+            let next = wanted.wait_for(|it| !it.as_deref().is_some_and(is_over)).await;
+            if next.is_ok_and(|it| it.is_some()) {
+                let status = &task.status;
+                let mut ended = task_report(id, status.state, &status.message);
+                (ended.error, ended.exit_code) = (status.error.clone(), status.exit_code);
+                report(&reports, TaskReport { released: true, ..ended });
+            }
+        }
         Some(task) => {
             let mut owner = TaskOwner {
                 driver: &driver,
