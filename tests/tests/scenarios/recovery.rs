@@ -203,6 +203,34 @@ fn backup_is_restored_on_another_machine() {
 }
 
 #[test]
+fn task_whose_files_cannot_be_deleted_stops_no_restore_and_no_daemon() {
+    let lab = Lab::cluster("undeletable", 1, 1);
+    let (manager, worker) = (lab.host(1), lab.host(2));
+    lab.serve("web", &["--constraint", "node.role==worker"]);
+    let old = worker.containers("web")[0].id().to_owned();
+    let file = lab.dir().join("cluster.backup").display().to_string();
+    manager.weft(&["cluster", "backup", &file]).ok();
+    let dir = worker.sh(&format!("ls -d {}/containers/{old}*", worker.state_dir().display())).ok();
+    worker.sh(&format!("mkdir {dir}/busy && mount -t tmpfs busy {dir}/busy")).ok();
+    manager.cli("service rm web").ok();
+    eventually("the mount point delays the removal", PATIENCE, || {
+        worker.sh(&format!("cat {}", worker.log().display())).has("failed to remove the container")
+    });
+
+    manager.kill9();
+    restore_in_place(manager, &file);
+    eventually("a new task runs", PATIENCE, || worker.cli("ps --format {{.Names}}").has("web.1."));
+    worker.kill9();
+    worker.start();
+    assert_ne!(worker.containers("web")[0].id(), old);
+
+    worker.sh("umount busy").ok();
+    worker.cli("ps").ok();
+    let left = worker.sh(&format!("ls -A {}/containers", worker.state_dir().display())).ok();
+    assert!(!left.contains(&old), "{left}");
+}
+
+#[test]
 fn manager_without_a_connection_to_the_leader_forwards_calls() {
     let lab = Lab::cluster("detour", 3, 0);
     let leader = lab.leader(1).expect("a leader");

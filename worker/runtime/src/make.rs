@@ -270,7 +270,11 @@ pub(super) fn ids(run_root: &Path, state_root: &Path) -> Result<Vec<ContainerId>
             let entry = entry.map_err(Error::io("cannot list", &dir))?;
             let name = entry.file_name().to_string_lossy().into_owned();
             if name.starts_with(REMOVING) {
-                remove_tree(&entry.path())?;
+                // A mount point or an immutable file must not hide the other containers.
+                if let Err(error) = remove_tree(&entry.path()) {
+                    let error = crate::chain(&error);
+                    tracing::warn!(%error, "failed to delete the files of a removed container");
+                }
             } else if let Ok(id) = ContainerId::new(name) {
                 ids.insert(id);
             }
