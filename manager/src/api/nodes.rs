@@ -218,6 +218,8 @@ async fn links(manager: &Manager, node: &Node, measure: bool) -> Result<NodeLink
 pub(super) fn shown(state: &State, node: &Node, status: &StoreStatus) -> v1::Node {
     let mut wire =
         to_wire(node, (node.spec.role == Role::Manager).then(|| as_manager(node, status)));
+    // Managers with full disks cannot record the report that says so.
+    wire.disk_full |= status.short_of_room.contains(&node.number);
     if let Some(tunnel) = &mut wire.tunnel {
         let base = state.cluster().map_or(WIREGUARD_PORT, |cluster| cluster.spec.wireguard_port);
         let ports = tunnel_ports(base, 1, tunnel.generation);

@@ -122,8 +122,8 @@ struct OpenWatch {
     bookmarks: bool,
     /// Whether the last message was an error.
     ended: bool,
-    /// The status of each manager that the client has last received.
-    managers: BTreeMap<NodeId, ManagerStatus>,
+    /// The status of each manager that the client has last received, and whether its disk was full.
+    managers: BTreeMap<NodeId, (ManagerStatus, bool)>,
 }
 
 /// A message that is built when its turn comes: those of all tasks may have gigabytes.
@@ -227,7 +227,8 @@ impl OpenWatch {
         if self.filter.words.contains(&"node") && state.revision() == revision {
             let status = self.manager.store().status();
             let changed = state.manager_nodes().filter(|it| {
-                nodes::shown(&state, it, &status).manager.as_ref() != self.managers.get(&it.id)
+                let node = nodes::shown(&state, it, &status);
+                node.manager.map(|it| (it, node.disk_full)).as_ref() != self.managers.get(&it.id)
             });
             self.ready.extend(changed.map(|it| Queued::Change {
                 event: (WatchKind::Updated, Subject::Node(it.id)),
@@ -242,7 +243,7 @@ impl OpenWatch {
         Some(match subject {
             Subject::Node(id) => {
                 let node = nodes::shown(state, state.node(id)?, &self.manager.store().status());
-                self.managers.extend(node.manager.clone().map(|it| (id, it)));
+                self.managers.extend(node.manager.clone().map(|it| (id, (it, node.disk_full))));
                 Object::Node(node)
             }
             Subject::Network(id) => Object::Network(network::network(state, state.network(id)?)),

@@ -172,6 +172,11 @@ impl<M: Machine> Store<M> {
         let voter_ids: BTreeSet<u64> = metrics.membership_config.voter_ids().collect();
         let (voters, learners) = members_of(&metrics.membership_config)
             .partition(|member| voter_ids.contains(&member.number));
+        let followers: BTreeMap<_, _> =
+            followers.map(|(number, matched)| (number, follower(matched))).collect();
+        // The last answers of other managers may be from an earlier term.
+        let mut short_of_room = context.short_of_room();
+        short_of_room.retain(|number| *number == config.number || followers.contains_key(number));
         Status {
             number: config.number,
             boot: context.boot,
@@ -186,10 +191,11 @@ impl<M: Machine> Store<M> {
             snapshot: index(metrics.snapshot),
             purged: index(metrics.purged),
             mark: context.shown().mark,
-            followers: followers.map(|(number, matched)| (number, follower(matched))).collect(),
+            followers,
             answering: context.answering(config.timings.election_max * SILENT_AFTER),
             remembered: context.remembered(),
             refusals: context.refusals(),
+            short_of_room,
             condemned: context.condemned().borrow().clone(),
         }
     }

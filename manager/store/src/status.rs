@@ -114,6 +114,8 @@ pub struct Status {
     pub remembered: BTreeMap<u64, Known>,
     /// The last refusal between this manager and each other one, until a message succeeds.
     pub refusals: BTreeMap<u64, Refusal>,
+    /// Which of this manager and its followers have disks that are nearly full.
+    pub short_of_room: BTreeSet<u64>,
     /// Why this store is excluded from the cluster; it neither votes nor stands for election.
     pub condemned: Option<Refusal>,
 }

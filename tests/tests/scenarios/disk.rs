@@ -76,6 +76,10 @@ fn managers_with_full_disks_reject_writes_and_recover() {
     });
     refused.refused(1, &["disk", "free disk space"]);
     lab.host(second).cli("network ls --format {{.Name}}").prints(&["before", "meanwhile"]);
+    for host in lab.hosts() {
+        let full = format!("the disk of node {} is full", host.name());
+        eventually("top names the disk", PATIENCE, || lab.host(second).cli("top").has(&full));
+    }
 
     for host in lab.hosts() {
         delete_filler(host);
@@ -85,6 +89,7 @@ fn managers_with_full_disks_reject_writes_and_recover() {
         eventually("writes succeed again", PATIENCE, || create(host, &name).text());
     }
     lab.nodes_ready(3);
+    eventually("no disk is full", PATIENCE, || lab.host(second).cli("top").has("are healthy"));
     for host in lab.hosts() {
         let log = std::fs::read_to_string(host.log()).expect("the daemon has a log");
         assert!(
@@ -130,6 +135,7 @@ fn start_again_on_full_disks(lab: &Lab) {
         if said.stderr.contains("disk") { Ok(said) } else { Err(said.to_string()) }
     });
     refused.refused(1, &["disk", "free disk space"]);
+    lab.host(1).cli("top").prints(&["the disk of node n1 is full"]);
     let run = lab.host(1).weft(&["run", "-d", "--name", "never", &lab.image(), "sleep", "1"]);
     run.refused(125, &["failed to save", "cannot write"]);
     lab.host(1).cli("inspect never").refused(1, &["never"]);
