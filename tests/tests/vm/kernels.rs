@@ -16,6 +16,12 @@ use crate::{
 
 /// Runs a command that builds a file and prints its path last.
 fn build(command: &mut Command) -> PathBuf {
+    // These describe the test. The build script of ring watches them, so all above it would be rebuilt.
+    for name in std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()) {
+        if name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_") {
+            command.env_remove(name);
+        }
+    }
     let built = Output::of(command.current_dir(root()), &["build"]).ok();
     root().join(built.lines().last().expect("a path"))
 }
@@ -103,7 +109,8 @@ fn package_installs_and_purges_on_debian_13() {
 #[test]
 #[ignore = "soak: needs a release build"]
 fn release_package_works_on_older_debian() {
-    let package = build(Command::new("make").args(["-s", "deb", "DEBIAN=11"]));
+    let built = || build(Command::new("make").args(["-s", "deb", "DEBIAN=11"]));
+    let package = std::env::var_os("WEFT_DEB").map_or_else(built, PathBuf::from);
     ["11", "12"].iter().for_each(|release| package_on(release, &package));
 }
 
