@@ -9,7 +9,7 @@ const SEEDS: u64 = 50;
 /// Seeds in a soak.
 const SOAK: u64 = 1_000;
 /// Seeds in which a node or a task fails at a rare moment of a replacement.
-const RARE_ROLLOUTS: [u64; 5] = [119, 274, 429, 537, 961];
+const RARE_ROLLOUTS: [u64; 6] = [119, 274, 429, 537, 593, 961];
 /// Tests that share the seeds.
 const BATCHES: u64 = 5;
 /// Lines of a failed run that are shown.

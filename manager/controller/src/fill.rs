@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use weft_model::{Command, Desired, Service, State, Task, TaskId, object::Slot};
+use weft_model::{
+    Command, Desired, Service, State, Task, TaskId, object::Slot, spec::UpdateConfig,
+};
 
 use crate::ids::IdSource;
 use crate::{
@@ -133,17 +135,29 @@ pub(crate) fn settle(draft: &mut Draft, service: &Service, tasks: &[Arc<Task>]) 
     });
     let (staying, leaving): (Vec<_>, Vec<_>) =
         present.into_iter().partition(|task| may_stay(state, service, task));
-    let surplus = [stale, duplicates(state, &staying), duplicates(state, &leaving)];
+    let surplus = [stale, duplicates(draft, &staying), duplicates(draft, &leaving)];
     surplus.into_iter().flatten().for_each(|task| slots::stop(draft, task));
 }
 
 /// Returns the tasks that the best one makes unnecessary.
-fn duplicates<'a>(state: &State, tasks: &[&'a Arc<Task>]) -> Vec<&'a Arc<Task>> {
+fn duplicates<'a>(draft: &mut Draft, tasks: &[&'a Arc<Task>]) -> Vec<&'a Arc<Task>> {
+    let state = draft.state();
     let Some(kept) = best(state, tasks) else { return Vec::new() };
     let is_surplus = |task: &Task| match has_started(task) {
         // The report of a node that has just returned decides which of the two is kept.
         true => serves(state, kept) && !(task.unconfirmed && is_in_touch(state, task)),
         false => task.held || task.node.is_none() || !kept.unconfirmed,
     };
-    tasks.iter().copied().filter(|task| task.id != kept.id && is_surplus(task)).collect()
+    let mut surplus =
+        Vec::from_iter(tasks.iter().copied().filter(|task| task.id != kept.id && is_surplus(task)));
+    // A task of another release is the way back if the kept one fails at once.
+    let is_way_back = |task: &Task| has_started(task) && task.container != kept.container;
+    if let Some(until) = kept.ran_since.map(|start| start + UpdateConfig::MONITOR)
+        && until > draft.now()
+        && surplus.iter().any(|task| is_way_back(task))
+    {
+        surplus.retain(|task| !is_way_back(task));
+        draft.wake(until);
+    }
+    surplus
 }
