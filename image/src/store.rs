@@ -294,15 +294,24 @@ impl Store {
 
     fn new_path(&self, kind: &str) -> PathBuf {
         static NEXT: AtomicU64 = AtomicU64::new(0);
-        let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        self.dir.join(kind).join(format!(".{}-{number}.new", std::process::id()))
+        loop {
+            let number = NEXT.fetch_add(1, Ordering::Relaxed);
+            let path = self.dir.join(kind).join(format!(".{}-{number}.new", std::process::id()));
+            // A leftover may be from an earlier process with the same ID.
+            if !path.exists() {
+                return path;
+            }
+        }
     }
 
     fn remove_leftovers(&self, kind: &str) -> Result<(), Error> {
         for path in
             self.paths(kind)?.iter().filter(|path| path.extension().is_some_and(|e| e == "new"))
         {
-            fs::remove_dir_all(path).map_err(Error::io("remove", path))?;
+            // A mount point or an immutable file must not keep the daemon from starting.
+            if let Err(error) = fs::remove_dir_all(path) {
+                tracing::warn!(%error, path = %path.display(), "failed to delete unused image files");
+            }
         }
         Ok(())
     }

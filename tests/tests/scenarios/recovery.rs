@@ -221,10 +221,12 @@ fn task_whose_files_cannot_be_deleted_stops_no_restore_and_no_daemon() {
     restore_in_place(manager, &file);
     eventually("a new task runs", PATIENCE, || worker.cli("ps --format {{.Names}}").has("web.1."));
     worker.kill9();
+    let layer = worker.state_dir().join("images/layers/.1-1.new").display().to_string();
+    worker.sh(&format!("mkdir {layer} && mount -t tmpfs layer {layer}")).ok();
     worker.start();
     assert_ne!(worker.containers("web")[0].id(), old);
 
-    worker.sh("umount busy").ok();
+    worker.sh("umount busy layer").ok();
     worker.cli("ps").ok();
     let left = worker.sh(&format!("ls -A {}/containers", worker.state_dir().display())).ok();
     assert!(!left.contains(&old), "{left}");
