@@ -65,7 +65,25 @@ impl Operator {
             tokio::time::sleep(Duration::from_millis(pause)).await;
             self.next().await;
         }
+        self.reconnect_managers();
         self.caller.note("makes no more calls");
+    }
+
+    /// Does what `weft cluster reconnect` does, on a manager that was away while all the others
+    /// that it knows were demoted. A simulated leader does not call nodes without a session.
+    fn reconnect_managers(&self) {
+        let mut managers = self.caller.expected.entries().nodes;
+        managers.retain(|_, node| node.role == Role::Manager);
+        for host in managers.keys() {
+            let others = || managers.keys().filter(|it| *it != host).map(|it| address(*it));
+            let (disk, slots) = &self.machines[usize::from(*host) - 1];
+            if let (Some(member), Some(worker)) = (disk.member(), slots.worker.load_full())
+                && !others().any(|other| member.managers.contains(&other))
+            {
+                self.caller.note(format!("reconnect {}", host_name(*host)));
+                others().for_each(|other| worker.manager_found(other));
+            }
+        }
     }
 
     async fn next(&mut self) {
@@ -93,7 +111,7 @@ impl Operator {
         }
     }
 
-    /// A node that knows none of the managers has to join again, as the guide on nodes says.
+    /// A node that knows none of the managers needs `weft cluster reconnect`.
     fn all_know_another_manager(&self, than: HostId) -> bool {
         let mut others = self.caller.expected.entries().nodes;
         others.retain(|host, node| *host != than && node.role == Role::Manager);
