@@ -255,7 +255,9 @@ impl AuthorizationLayer {
                     // A demoted manager may be needed for the majority that removes its vote.
                     Err(_)
                         if rule.path == super::rules::RAFT_CALL
-                            && (is_replaying(manager) || has_vote(manager, &sender)) =>
+                            && (is_replaying(manager)
+                                || has_vote(manager, &sender)
+                                || self.is_assigned(&sender)) =>
                     {
                         self.by_certificate(rule, &sender, Some(manager))
                     }
@@ -325,6 +327,13 @@ impl AuthorizationLayer {
                 managers::check(known.clone(), peer).await.map(Some)
             }
         }
+    }
+
+    /// Returns whether this node's assignments name the sender as a manager. The date of a
+    /// certificate may not show a promotion that the state lacks: it is in whole seconds.
+    fn is_assigned(&self, sender: &Sender) -> bool {
+        let both = self.managers.as_ref().zip(sender.origin.credential.manager());
+        both.is_some_and(|(known, peer)| known.borrow().names(peer))
     }
 
     /// Authorizes by the certificate alone: on workers, and on a follower, before it forwards the

@@ -31,6 +31,10 @@ impl KnownManagers {
         self.ids.as_ref().is_none_or(|ids| ids.contains(&node))
     }
 
+    pub(super) fn names(&self, node: NodeId) -> bool {
+        self.ids.is_some() && self.obeys(node)
+    }
+
     fn obeys(&self, node: NodeId) -> bool {
         self.confirmed && self.lists(node)
     }

@@ -441,6 +441,23 @@ async fn a_worker_obeys_only_the_managers_in_its_assignments() {
 }
 
 #[tokio::test]
+async fn a_manager_that_is_behind_takes_the_log_from_one_in_its_assignments() {
+    let members = Members::new().await;
+    for (ids, confirmed, is_taken) in [
+        (Some([WORKER]), true, true),
+        (Some([WORKER]), false, false),
+        (Some([MANAGER]), true, false),
+        (None, true, false),
+    ] {
+        let known = KnownManagers { ids: ids.map(BTreeSet::from), confirmed };
+        let gate = members.gate().obeying(tokio::sync::watch::channel(known.clone()).1);
+        let promoted = members.certificate(Manager, WORKER);
+        let sent = send(&gate, get("/weft.v1.RaftService/Call"), 'M', Some(promoted)).await;
+        assert_eq!(sent.is_ok(), is_taken, "{known:?}: {sent:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_removed_forwarder_does_not_make_a_worker_think_that_it_was_removed() {
     let members = Members::new().await;
     let gate = members.gate();

@@ -88,6 +88,26 @@ fn one_command_reunites_moved_managers_and_a_closed_worker_follows_their_name() 
 }
 
 #[test]
+fn manager_that_was_away_while_all_others_were_replaced_reconnects() {
+    let lab = Lab::cluster("replaced", 3, 2);
+    [3, 5].into_iter().for_each(|n| lab.host(n).kill9());
+    lab.host(1).cli("node promote n4").ok();
+    for change in ["demote n3", "demote n2", "demote n1", "promote n3"] {
+        eventually(change, TIMEOUT, || lab.host(4).cli(&format!("node {change}")).text());
+    }
+    for n in [3, 5] {
+        lab.host(n).start();
+        lab.host(n).wait_until_ready();
+    }
+    lab.host(3).cli("cluster reconnect 10.99.0.4:2377").ok();
+    eventually("it votes, and the worker is back", TIMEOUT * 2, || {
+        let nodes =
+            lab.host(3).cli("node ls --format {{.Hostname}}:{{.Status}}:{{.ManagerStatus}}");
+        nodes.has("n3:Ready:Reachable").and(nodes.has("n5:Ready"))
+    });
+}
+
+#[test]
 fn public_address_follows_its_name() {
     let lab = Lab::started("public-name", 1);
     set_names(&lab, "198.51.100.1 home.test\n127.0.1.1 own.test\n");
