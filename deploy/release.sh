@@ -8,7 +8,7 @@ case $version in
   0.1.0) commit=6a1a018 ;;
   0.2.0) commit=1ca916d6 ;;
   0.3.0) commit=48f737f4 ;;
-  0.4.0) commit=97cc8263 ;;
+  0.4.0) commit=4f2eac36 ;;
   *) echo "error: unknown release $version" >&2; exit 1 ;;
 esac
 home=${CARGO_TARGET_DIR:-$PWD/target}/releases
