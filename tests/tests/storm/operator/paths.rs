@@ -16,6 +16,8 @@ const NODES: usize = 5;
 /// The nodes with a task of `web`.
 const SERVERS: [usize; 2] = [4, 5];
 const UDP: &str = "meta l4proto udp";
+/// ARP passes: without its replies, the other direction would fail too.
+const IP: &str = "ether type ip";
 
 #[test]
 fn fixed_cuts() {
@@ -86,7 +88,7 @@ impl Mesh {
     fn cut(&mut self, random: &mut StdRng) {
         let share = random.random_range(0.0..0.35);
         let cuts = pairs().filter_map(|(a, b)| {
-            let which = if a.min(b) == 1 || random.random() { UDP } else { "" };
+            let which = if a.min(b) == 1 || random.random() { UDP } else { IP };
             random.random_bool(share).then_some(((a, b), which))
         });
         self.cuts = cuts.collect();
