@@ -83,8 +83,11 @@ fn one_command_reunites_moved_managers_and_a_closed_worker_follows_their_name() 
             .cli("node inspect -f {{.Status.Addr}} n1 n2 n3")
             .is("10.99.0.51\n10.99.0.52\n10.99.0.53")
     });
-    lab.serve("web", &["--constraint=node.hostname==n4"]);
+    eventually("the worker has looked up the name", TIMEOUT, || {
+        lab.host(1).cli("--node n4 ps").text()
+    });
     lab.nodes_ready(4);
+    lab.serve("web", &["--constraint=node.hostname==n4"]);
 }
 
 #[test]
