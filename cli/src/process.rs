@@ -10,7 +10,6 @@ use tokio::runtime::{Builder, Runtime};
 use weft_client::{Client, Connection, Error};
 use weft_image::auth::ConfigFile;
 
-use crate::args::target;
 use crate::{
     args::{
         Cli, Command, FormatArgs,
@@ -19,6 +18,7 @@ use crate::{
         lab::LabArgs,
         network::NetworkCommand,
         plugin::PluginCommand,
+        scope::Scope,
         stack::{ImportCommand, StackCommand},
         system::{SystemCommand, SystemResetArgs},
     },
@@ -69,18 +69,28 @@ pub fn run(argv: &[OsString], daemon: DaemonFlags) -> Result<Option<HostCommand>
             block_on(async |context| contexts::run(command, cli.context, context).await)?;
         }
         command => {
+            let scope = Scope::of(&command, cli.connection.node.as_deref(), argv);
             let mut connection = cli.connection.into();
-            let (key, has_host) =
-                (std::env::var("WEFT_KEY").ok().filter(|it| !it.is_empty()), cli.context.is_some());
-            let is_remote = contexts::apply(cli.context, &mut connection)?;
-            let way = match key {
-                Some(key) => Way::Key(key, has_host),
-                None if is_remote && target::is_of_cluster(&command, argv) => Way::AnyManager,
-                None => Way::Host,
+            let has_host = cli.context.is_some();
+            let is_empty = cli.context.as_deref() == Some("");
+            let selected = contexts::apply(cli.context, &mut connection)?;
+            let way = match (std::env::var("WEFT_KEY").ok(), selected) {
+                (Some(key), _) if !key.is_empty() => Way::Key { key, has_host },
+                (key, Some(selected)) => {
+                    if key.is_some() && !has_host {
+                        selected.warn("it is used because WEFT_KEY is empty", &mut io::stderr());
+                    }
+                    if is_empty {
+                        selected
+                            .warn("it is used because the given name is empty", &mut io::stderr());
+                    }
+                    Way::Context(selected)
+                }
+                (_, None) => Way::Host,
             };
             let typed = parse::typed(argv);
             return with_streams(IfClosed::of(&command), async |context| {
-                execute(command, connection, way, typed, context).await
+                execute(command, connection, way, scope, typed, context).await
             });
         }
     }
@@ -91,15 +101,20 @@ pub fn run(argv: &[OsString], daemon: DaemonFlags) -> Result<Option<HostCommand>
 async fn execute(
     command: Command,
     mut connection: Connection,
-    way: Way,
+    mut way: Way,
+    scope: Scope,
     typed: Option<String>,
     context: &mut Context<'_>,
 ) -> Result<Option<HostCommand>> {
     match command {
         Command::System(SystemCommand::Reset(args)) => {
+            way.check(&mut connection, scope, context).await?;
             return Ok(Some(HostCommand::Reset(connection, args)));
         }
         Command::Cluster(ClusterCommand::Upgrade(args)) => {
+            if args.hosts.is_empty() {
+                way.check(&mut connection, scope, context).await?;
+            }
             commands::servers::upgrade::run(&connection, &args, context).await?;
         }
         Command::Stack(StackCommand::Config(args)) => {
@@ -114,9 +129,14 @@ async fn execute(
         Command::Import(ImportCommand::Swarm(args)) if args.only_prints() => {
             commands::import::print(&args, context).await?;
         }
-        command => match (command, way.connect(&mut connection).await?) {
+        command => match (command, way.connect(&connection, scope, context).await?) {
             (command, Ok(client)) => {
-                commands::run(&client.with_typed(typed), command, context).await?
+                let client = client.with_typed(typed);
+                let result = commands::run(&client, command, context).await;
+                if let (Way::Context(selected), Scope::Membership) = (&mut way, scope) {
+                    selected.follow_membership(&client, context.err).await;
+                }
+                result?;
             }
             // Without a daemon, the client version is still known, and so are many problems.
             (Command::Version(args), Err(error @ Error::Unreachable { .. })) => {
@@ -187,27 +207,49 @@ pub fn print_schema(title: &str, shape: &weft_compose::Shape) -> Result {
 /// How a command finds its daemon.
 enum Way {
     Host,
-    AnyManager,
-    /// With whether a host or context was chosen too.
-    Key(String, bool),
+    Context(contexts::Selected),
+    Key {
+        key: String,
+        /// Whether a host or context was chosen too.
+        has_host: bool,
+    },
 }
 
 impl Way {
     async fn connect(
-        self,
-        connection: &mut Connection,
-    ) -> Result<std::result::Result<Client, Error>> {
-        match self {
-            Self::AnyManager => {
-                let result = contexts::managers::connect(connection).await;
-                if let Ok(client) = &result {
+        &mut self,
+        connection: &Connection,
+        scope: Scope,
+        context: &mut Context<'_>,
+    ) -> Result<Result<Client, Error>> {
+        Ok(match self {
+            Self::Context(selected) => {
+                let result = selected.connect(connection, scope, context.err).await;
+                if let (Ok(client), Scope::Cluster | Scope::Both) = (&result, scope) {
                     contexts::renew(client, connection).await;
                 }
-                return Ok(result);
+                result
             }
-            Self::Key(key, has_host) => contexts::with_key(connection, &key, has_host).await?,
-            Self::Host => {}
+            Self::Key { key, has_host } => {
+                Ok(contexts::with_key(connection, key, *has_host, scope).await?)
+            }
+            Self::Host => Client::connect(connection).await,
+        })
+    }
+
+    /// Chooses the host for a command that connects by itself, and also works without a daemon.
+    async fn check(
+        &mut self,
+        connection: &mut Connection,
+        scope: Scope,
+        context: &mut Context<'_>,
+    ) -> Result {
+        let Self::Context(selected) = self else { return Ok(()) };
+        match selected.connect(connection, scope, context.err).await {
+            Ok(client) => client.host().clone_into(&mut connection.host),
+            Err(Error::Unreachable { .. }) => {}
+            Err(error) => return Err(error.into()),
         }
-        Ok(Client::connect(connection).await)
+        Ok(())
     }
 }

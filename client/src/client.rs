@@ -4,9 +4,7 @@ use std::{future::Future, path::Path, sync::Arc, time::Duration};
 
 use tokio::{net::UnixStream, time::Instant};
 use tonic::{
-    Code, Request, Status,
-    metadata::AsciiMetadataValue,
-    service::{Interceptor, interceptor::InterceptedService},
+    Code, Status, metadata::AsciiMetadataValue, service::interceptor::InterceptedService,
     transport::Channel,
 };
 use weft_proto::{
@@ -40,9 +38,11 @@ use weft_proto::{
 };
 
 use crate::{
-    connection::Connection,
+    connection::{ConnectOptions, Connection},
     error::{Error, refusal, short_message},
-    ssh, tcp,
+    ssh,
+    target::{Home, TargetNode},
+    tcp,
 };
 
 /// How long a write is retried, with the same request ID, while no manager accepts it. An election
@@ -60,20 +60,8 @@ pub struct Client {
     channel: Channel,
     connection: Arc<Connection>,
     typed: Option<String>,
-    node: TargetNode,
-}
-
-/// Adds the target node to calls that concern containers and networks of a single node.
-#[derive(Debug, Clone, Default)]
-pub struct TargetNode(Option<AsciiMetadataValue>);
-
-impl Interceptor for TargetNode {
-    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        if let Some(node) = &self.0 {
-            request.metadata_mut().insert("weft-node", node.clone());
-        }
-        Ok(request)
-    }
+    options: Arc<ConnectOptions>,
+    target: TargetNode,
 }
 
 /// Calls a method with [`Client::retry`]: `retry!(client, nodes.get(request))`.
@@ -132,7 +120,7 @@ macro_rules! stubs {
         impl Client {
             $($(#[$doc])*
             pub fn $name(&self) -> $stub<InterceptedService<Channel, TargetNode>> {
-                $stub::with_interceptor(self.channel.clone(), self.node.clone())
+                $stub::with_interceptor(self.channel.clone(), self.target.clone())
                     .max_decoding_message_size(MAX_ANSWER)
             })*
         }
@@ -199,13 +187,22 @@ impl Client {
 
     /// Like [`Self::connect`]. It gives up sooner on a host that `has_others` to take its place.
     pub async fn connect_among(connection: &Connection, has_others: bool) -> Result<Self, Error> {
+        Self::connect_with(connection, &ConnectOptions { has_others, identity: None }).await
+    }
+
+    pub async fn connect_with(
+        connection: &Connection,
+        options: &ConnectOptions,
+    ) -> Result<Self, Error> {
         let uri = connection.host.clone();
         let node = connection.node.as_deref().map(AsciiMetadataValue::try_from).transpose();
-        let node = TargetNode(node.map_err(|error| Error::usage("--node", error))?);
+        let node = node.map_err(|error| Error::usage("--node", error))?;
         let channel = match uri.split_once("://") {
             Some(("unix", path)) => unix(&uri, path).await?,
-            Some(("ssh", address)) => ssh::connect(&uri, address, has_others).await?,
-            Some(("tcp", address)) => tcp::connect(&uri, address, connection).await?,
+            Some(("ssh", address)) => ssh::connect(&uri, address, options.has_others).await?,
+            Some(("tcp", address)) => {
+                tcp::connect(&uri, address, connection, options.identity.clone()).await?
+            }
             _ => {
                 let why = format!(
                     "{uri:?}: expected unix:///PATH or tcp://HOST:PORT, or ssh://USER@HOST"
@@ -213,28 +210,58 @@ impl Client {
                 return Err(Error::usage("--host", why));
             }
         };
-        Ok(Self { channel, connection: Arc::new(connection.clone()), typed: None, node })
+        Ok(Self {
+            channel,
+            connection: Arc::new(connection.clone()),
+            typed: None,
+            options: Arc::new(options.clone()),
+            target: TargetNode { node, ..TargetNode::default() },
+        })
+    }
+
+    /// Returns a client whose calls are refused by a daemon that is not in the cluster with this ID.
+    /// Daemons before 0.5.0 do not check that.
+    pub fn in_cluster(mut self, id: &str) -> Result<Self, Error> {
+        self.target.cluster = Some(id.parse().map_err(|why| Error::usage("cluster ID", why))?);
+        Ok(self)
+    }
+
+    #[must_use]
+    pub fn with_home(mut self, home: Home) -> Self {
+        self.target.home = home;
+        self
+    }
+
+    /// Returns whether the connected manager takes the place of the host that was asked for.
+    pub fn stands_in(&self) -> bool {
+        self.target.home != Home::Connected
+    }
+
+    /// Returns the URI of the connected daemon.
+    pub fn host(&self) -> &str {
+        &self.connection.host
     }
 
     /// Returns a client with a connection of its own, for more open calls than one connection takes.
     pub async fn another(&self) -> Result<Self, Error> {
-        Ok(Self { channel: Self::connect(&self.connection).await?.channel, ..self.clone() })
+        let channel = Self::connect_with(&self.connection, &self.options).await?.channel;
+        Ok(Self { channel, ..self.clone() })
     }
 
     /// Returns a client for the node with this ID, through the same manager.
     #[must_use]
     pub fn on_node(&self, id: &str) -> Self {
-        Self { node: TargetNode(id.parse().ok()), ..self.clone() }
+        Self { target: TargetNode { node: id.parse().ok(), ..self.target.clone() }, ..self.clone() }
     }
 
     /// Returns whether calls that concern one node are forwarded to the one of `--node`.
     pub fn has_target_node(&self) -> bool {
-        self.node.0.is_some()
+        self.target.node.is_some()
     }
 
     /// Returns the name or ID of the node to which such calls are forwarded.
     pub fn target_node(&self) -> Option<&str> {
-        self.node.0.as_ref()?.to_str().ok()
+        self.target.node.as_ref()?.to_str().ok()
     }
 
     /// Returns a client of the daemon on this socket, which connects on first use.
@@ -248,15 +275,13 @@ impl Client {
     }
 
     pub(crate) fn over(host: String, channel: Channel) -> Self {
-        let connection = Connection {
-            host,
-            tls_ca: None,
-            tls_cert: None,
-            tls_key: None,
-            identity: None,
-            node: None,
-        };
-        Self { channel, connection: Arc::new(connection), typed: None, node: TargetNode::default() }
+        Self {
+            channel,
+            connection: Arc::new(Connection::new(host)),
+            typed: None,
+            options: Arc::default(),
+            target: TargetNode::default(),
+        }
     }
 
     /// Returns whether the daemon runs on this host.

@@ -11,11 +11,13 @@ mod error;
 pub mod login;
 mod ssh;
 pub mod status;
+mod target;
 mod tcp;
 pub mod text_file;
 
-pub use client::{Client, RETRY_FOR, TargetNode, request_id};
-pub use connection::{Connection, DEFAULT_HOST};
+pub use client::{Client, RETRY_FOR, request_id};
+pub use connection::{ConnectOptions, Connection, DEFAULT_HOST};
 pub use error::{Error, refusal};
 pub use ssh::Login;
+pub use target::{Home, TargetNode};
 pub use tcp::identity;

@@ -1,20 +1,27 @@
 //! Connections through ssh(1), which runs `weft system dial-stdio` on the other host.
 
 use std::{
-    fmt, io,
+    fmt, fs, io,
+    io::Write as _,
     net::Ipv6Addr,
     num::NonZeroU16,
-    os::{fd::OwnedFd, unix::net::UnixStream},
+    os::{
+        fd::OwnedFd,
+        unix::{
+            fs::{DirBuilderExt as _, MetadataExt as _},
+            net::UnixStream,
+        },
+    },
+    process::Stdio,
     str::FromStr,
-};
-use std::{
-    fs,
-    os::unix::fs::{DirBuilderExt as _, MetadataExt as _},
     time::Duration,
 };
 
-use tokio::process::Child;
-use tokio::process::Command;
+use sha2::{Digest as _, Sha256};
+use tokio::{
+    io::{AsyncBufReadExt as _, BufReader},
+    process::{Child, ChildStderr, Command},
+};
 use tonic::transport::Channel;
 use weft_proto::v1::{InfoRequest, cluster_service_client::ClusterServiceClient};
 
@@ -86,24 +93,25 @@ impl Login {
 
     /// Returns the value that the user's configuration gives to an option, whose name is in lower case.
     pub async fn configured(&self, option: &str) -> Option<String> {
-        let output = Command::new("ssh")
-            .arg("-G")
-            .args(self.arguments())
-            .stdin(std::process::Stdio::null())
-            .output()
-            .await
-            .ok()?;
-        String::from_utf8(output.stdout)
-            .ok()?
-            .lines()
-            .find_map(|line| line.strip_prefix(option)?.strip_prefix(' '))
-            .map(str::to_owned)
+        value_of(&self.configuration().await?, option).map(str::to_owned)
+    }
+
+    /// Returns all options that ssh would use for this login, one in each line.
+    async fn configuration(&self) -> Option<String> {
+        let mut ssh = Command::new("ssh");
+        let output =
+            ssh.arg("-G").args(self.arguments()).stdin(Stdio::null()).output().await.ok()?;
+        output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
     }
 
     /// Returns the options with which the commands of a minute share one login: firewalls limit new ones.
     async fn sharing(&self) -> Option<[String; 3]> {
+        let configuration = self.configuration().await?;
+        let own = value_of(&configuration, "controlpath");
+        // ssh's own %C lacks the alias and the proxy, and a shared login checks no host key.
+        let digest = format!("{:x}", Sha256::digest(format!("{self}\n{configuration}")));
+        let user = nix::unistd::geteuid().as_raw();
         // TMPDIR may be too long for the address of a socket.
-        let (user, own) = (nix::unistd::geteuid().as_raw(), self.configured("controlpath").await);
         let home =
             std::env::var("HOME").ok().filter(|it| it.len() < 35 && !it.contains([' ', '%', '"']));
         let dir = home
@@ -115,7 +123,7 @@ impl Login {
         Some([
             "-oControlMaster=auto".to_owned(),
             "-oControlPersist=60".to_owned(),
-            format!("-oControlPath={dir}/%C"),
+            format!("-oControlPath={dir}/{digest:.40}"),
         ])
     }
 
@@ -140,6 +148,10 @@ impl Login {
     }
 }
 
+fn value_of<'a>(configuration: &'a str, option: &str) -> Option<&'a str> {
+    configuration.lines().find_map(|line| line.strip_prefix(option)?.strip_prefix(' '))
+}
+
 pub(crate) async fn connect(uri: &str, address: &str, has_others: bool) -> Result<Channel, Error> {
     let (login, command) = remote(address).ok_or_else(|| {
         Error::usage("--host", format!("{uri:?}: expected ssh://[USER@]HOST[:PORT][/SOCKET]"))
@@ -148,6 +160,9 @@ pub(crate) async fn connect(uri: &str, address: &str, has_others: bool) -> Resul
     let mut ssh = login
         .command(&Vec::from_iter(login.sharing().await.into_iter().flatten().chain(impatient)));
     ssh.arg(command);
+    if has_others {
+        ssh.stderr(Stdio::piped());
+    }
     through(uri, ssh).await
 }
 
@@ -155,6 +170,7 @@ pub(crate) async fn through(uri: &str, ssh: Command) -> Result<Channel, Error> {
     let unreachable = |why: String| Error::unreachable(uri, why);
     let (stream, mut child) =
         start(ssh).map_err(|error| unreachable(format!("cannot run ssh: {error}")))?;
+    let failure = child.stderr.take().map(|output| tokio::spawn(failure_in(output)));
     let mut stream = Some(stream);
     // A second login could ask for a password in the middle of the output.
     let channel = weft_identity::stream_channel(move || {
@@ -165,6 +181,11 @@ pub(crate) async fn through(uri: &str, ssh: Command) -> Result<Channel, Error> {
         return Ok(channel);
     }
     let ended = tokio::time::timeout(Duration::from_secs(1), child.wait()).await;
+    if let Some(failure) = failure
+        && let Ok(Ok(Some(why))) = tokio::time::timeout(Duration::from_secs(1), failure).await
+    {
+        return Err(unreachable(why));
+    }
     Err(unreachable(
         match ended.ok().and_then(|it| it.ok()?.code()) {
             Some(255) => "ssh has failed",
@@ -173,6 +194,22 @@ pub(crate) async fn through(uri: &str, ssh: Command) -> Result<Channel, Error> {
         }
         .to_owned(),
     ))
+}
+
+/// Returns the error that ssh or the remote program prints: the command may yet succeed on another
+/// host. Other lines, such as the instructions of a login, are passed on.
+async fn failure_in(output: ChildStderr) -> Option<String> {
+    let mut lines = BufReader::new(output).split(b'\n');
+    let mut failure = None;
+    while let Ok(Some(line)) = lines.next_segment().await {
+        let line = String::from_utf8_lossy(&line);
+        if let Some(why) = line.strip_prefix("error: ").or(line.strip_prefix("ssh: ")) {
+            failure = Some(why.trim().replace("cannot reach the daemon: ", ""));
+        } else if !line.starts_with("hint: ") {
+            let _ = writeln!(io::stderr(), "{line}");
+        }
+    }
+    failure
 }
 
 fn remote(address: &str) -> Option<(Login, String)> {

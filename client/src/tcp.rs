@@ -21,10 +21,11 @@ pub(crate) async fn connect(
     uri: &str,
     address: &str,
     connection: &Connection,
+    given: Option<Identity>,
 ) -> Result<Channel, Error> {
     let address: HostPort =
         address.parse().map_err(|error| Error::usage(format!("--host {uri}"), error))?;
-    let identity = LiveIdentity::new(identity(connection)?);
+    let identity = LiveIdentity::new(given.map_or_else(|| identity(connection), Ok)?);
     weft_identity::try_connection(&identity, &address)
         .await
         .map_err(|error| explain(uri, &error))?;
@@ -101,9 +102,6 @@ impl File {
 }
 
 pub fn identity(connection: &Connection) -> Result<Identity, Error> {
-    if let Some(identity) = &connection.identity {
-        return Ok(identity.clone());
-    }
     let roots = File::read("--tls-ca", connection.tls_ca.as_ref())?.with_certificates()?;
     let own = File::read("--tls-cert", connection.tls_cert.as_ref())?.with_certificates()?;
     let key = File::read("--tls-key", connection.tls_key.as_ref())?;

@@ -305,6 +305,7 @@ async fn info(node: &Node) -> Result<InfoResponse, Status> {
         data_path: Some(data_path(node)),
         wireguard: format!("{} ({})", wireguard.engine.word(), wireguard.reason),
         locked: node.is_locked(),
+        cluster_id: node.cluster_id().map(|id| id.to_string()).unwrap_or_default(),
         held_back: node.held_back().into_iter().map(Into::into).collect(),
         volume_plugins: node.worker().plugins().names(weft_worker::plugins::Kind::Volume),
         network_plugins: node.worker().plugins().names(weft_worker::plugins::Kind::Network),
@@ -315,7 +316,6 @@ async fn info(node: &Node) -> Result<InfoResponse, Status> {
     let member = joined.member();
     info.cluster_active = true;
     info.node_id = member.node.to_string();
-    info.cluster_id = member.cluster.to_string();
     info.is_manager = node.manager().is_some();
     info.node_addr = member.announced().address.ip().to_string();
     info.data_path_addr = member.announced().data_path.to_string();

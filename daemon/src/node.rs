@@ -25,13 +25,14 @@ use weft_manager::{
     manager::{Manager, ManagerSlot},
 };
 use weft_model::{
-    Time,
+    ClusterId, Time,
     object::{NodeAddresses, NodeDescription, NodePlugin},
 };
-use weft_proto::compatibility::{Former, host_keeps};
-use weft_proto::v1::LeaveClusterRequest;
-use weft_worker::diagnostics::doctor::gather::is_full;
-use weft_worker::{Worker, host::facts};
+use weft_proto::{
+    compatibility::{Former, host_keeps},
+    v1::LeaveClusterRequest,
+};
+use weft_worker::{Worker, diagnostics::doctor::gather::is_full, host::facts};
 
 use super::{
     Settings, addresses,
@@ -64,8 +65,8 @@ pub struct Node {
     /// Held while the worker's files are encrypted, which calls and a background task both do.
     pub(super) encrypting: Mutex<()>,
     stopping: AtomicBool,
-    /// Whether this is a manager with locked files: a member that has not joined yet.
-    locked: AtomicBool,
+    /// The cluster of a manager with locked files: a member that has not joined yet.
+    locked: arc_swap::ArcSwapOption<ClusterId>,
 }
 
 /// State of a node in a cluster.
@@ -333,12 +334,21 @@ impl Node {
 
     /// Returns whether the node is a manager with locked files.
     pub(super) fn is_locked(&self) -> bool {
-        self.locked.load(Ordering::Relaxed)
+        self.locked.load().is_some()
     }
 
-    pub(super) fn set_locked(&self, locked: bool) {
-        self.locked.store(locked, Ordering::Relaxed);
-        self.worker.set_locked(locked);
+    /// Returns the ID of the node's cluster, also while its files are locked.
+    pub(super) fn cluster_id(&self) -> Option<ClusterId> {
+        self.joined().map(|joined| joined.member().cluster).or(self
+            .locked
+            .load()
+            .as_deref()
+            .copied())
+    }
+
+    pub(super) fn set_locked(&self, cluster: Option<ClusterId>) {
+        self.locked.store(cluster.map(Arc::new));
+        self.worker.set_locked(cluster.is_some());
     }
 
     pub(super) fn watch_managers(&self) -> watch::Receiver<Option<Manager>> {

@@ -321,7 +321,7 @@ fn cluster_facts(node: &Weak<Node>) -> ClusterFacts {
         adrift: lost.is_some_and(|since| since.elapsed() >= ADRIFT),
         stopping: node.is_stopping(),
         locked: node.is_locked(),
-        cluster: node.joined().map(|joined| joined.member().cluster.to_string()),
+        cluster: node.cluster_id().map(|id| id.to_string()),
         managers: managers.iter().map(ToString::to_string).collect(),
     }
 }

@@ -6,6 +6,7 @@
 
 mod caller;
 mod ending;
+mod expected;
 mod forward;
 mod layer;
 mod managers;

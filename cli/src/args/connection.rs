@@ -83,7 +83,7 @@ fn copy(mut command: Command, top: bool) -> Command {
 
 impl From<ConnectionFlags> for Connection {
     fn from(ConnectionFlags { host, tls_ca, tls_cert, tls_key, node }: ConnectionFlags) -> Self {
-        Self { identity: None, host, tls_ca, tls_cert, tls_key, node }
+        Self { host, tls_ca, tls_cert, tls_key, node }
     }
 }
 

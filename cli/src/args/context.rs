@@ -21,6 +21,20 @@ pub enum ContextCommand {
         #[arg(long, value_name = "TEXT")]
         description: Option<String>,
     },
+    /// Change a context, or let it take over a host that was set up anew
+    #[command(group = clap::ArgGroup::new("change").required(true).multiple(true))]
+    Update {
+        name: String,
+        /// Belong to the cluster that the context's host is in now
+        #[arg(long, group = "change")]
+        adopt: bool,
+        /// Another daemon of the same cluster, as for create
+        #[arg(long, visible_alias = "docker", group = "change")]
+        endpoint: Option<String>,
+        /// Description of the context
+        #[arg(long, value_name = "TEXT", group = "change")]
+        description: Option<String>,
+    },
     /// List contexts
     #[command(visible_alias = "list")]
     Ls {

@@ -25,6 +25,7 @@ pub mod rollout;
 pub mod route;
 pub mod run;
 pub mod runtime;
+pub mod scope;
 pub mod secret;
 pub mod servers;
 pub mod service;

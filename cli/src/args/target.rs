@@ -8,7 +8,7 @@ use super::{
 use crate::error::{CliError, Result};
 
 /// The value of `--node` for the node of the connected daemon.
-const OWN: &str = "self";
+pub(super) const OWN: &str = "self";
 
 /// Checks that the command can follow the options that select a host.
 pub fn check(cli: &Cli, matches: &ArgMatches) -> Result {
@@ -81,31 +81,4 @@ fn is_not_forwarded(command: &Command) -> bool {
 fn path(matches: &ArgMatches) -> String {
     let levels = std::iter::successors(matches.subcommand(), |(_, deeper)| deeper.subcommand());
     levels.map(|(name, _)| name).collect::<Vec<_>>().join(" ")
-}
-
-/// Returns whether any manager gives a command the same meaning. One about a node's own containers,
-/// images or volumes must not end up on another node.
-pub fn is_of_cluster(command: &Command, argv: &[std::ffi::OsString]) -> bool {
-    use ClusterCommand::{Backup, JoinToken, Reboot};
-    match command {
-        Command::Node(_) => {
-            argv.iter().all(|word| word != OWN) && argv.last().is_none_or(|word| word != "ps")
-        }
-        Command::Top(args) => args.container.is_none(),
-        Command::Service(_)
-        | Command::Stack(_)
-        | Command::Secret(_)
-        | Command::Config(_)
-        | Command::Route(_)
-        | Command::Policy(_)
-        | Command::Flows(_)
-        | Command::User(_)
-        | Command::Alert(_)
-        | Command::Audit(_)
-        | Command::Ui(_)
-        | Command::Cluster(Backup(_) | JoinToken(_) | Reboot(_)) => true,
-        // `up` pins the services that use paths of their host to the node of the context.
-        Command::Compose(args) => !matches!(args.command, super::compose::ComposeCommand::Up(_)),
-        _ => false,
-    }
 }

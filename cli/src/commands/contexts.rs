@@ -1,6 +1,7 @@
 //! `weft context ...`: connections that are saved in `~/.config/weft/contexts.json`.
 
-pub mod managers;
+mod managers;
+mod selected;
 mod user;
 
 use std::{
@@ -26,6 +27,8 @@ use crate::{
     output::list::{self, Style},
 };
 
+use managers::Known;
+pub use selected::Selected;
 pub use user::{renew, with_key};
 
 const COLUMNS: Columns = Columns {
@@ -35,7 +38,7 @@ const COLUMNS: Columns = Columns {
 };
 
 objects! {
-    struct Details { "Name" name: String, "Endpoint" endpoint: Endpoint }
+    struct Details { "Name" name: String, "Endpoint" endpoint: Endpoint, "Cluster" cluster: String }
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -43,6 +46,9 @@ objects! {
 struct Saved {
     current: Option<String>,
     contexts: BTreeMap<String, Endpoint>,
+    /// By the name of the context. Those of earlier releases have no entry.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    clusters: BTreeMap<String, Known>,
     /// The last login for ssh to each node, by its ID.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     logins: BTreeMap<String, String>,
@@ -59,22 +65,29 @@ struct Endpoint {
 }
 
 /// Points the connection to the chosen context, or else to the current one.
-/// Returns whether that is another machine.
-pub fn apply(chosen: Option<String>, connection: &mut Connection) -> Result<bool> {
+/// Returns it, unless it is the default one.
+pub fn apply(chosen: Option<String>, connection: &mut Connection) -> Result<Option<Selected>> {
     if chosen.as_deref() == Some(DEFAULT) {
-        return Ok(false);
+        return Ok(None);
     }
-    let saved = Saved::load()?;
-    let Endpoint { host, ca, cert, key, .. } = saved.get(&saved.current(chosen))?;
-    connection.host = host;
-    for (given, saved) in [
-        (&mut connection.tls_ca, ca),
-        (&mut connection.tls_cert, cert),
-        (&mut connection.tls_key, key),
-    ] {
-        *given = given.take().or(saved);
+    let mut saved = Saved::load()?;
+    let name = saved.current(chosen);
+    saved.get(&name)?.apply(connection);
+    let known = saved.clusters.remove(&name);
+    Ok((name != DEFAULT).then(|| Selected::new(name, known, &connection.host)))
+}
+
+impl Endpoint {
+    fn apply(self, connection: &mut Connection) {
+        connection.host = self.host;
+        for (given, saved) in [
+            (&mut connection.tls_ca, self.ca),
+            (&mut connection.tls_cert, self.cert),
+            (&mut connection.tls_key, self.key),
+        ] {
+            *given = given.take().or(saved);
+        }
     }
-    Ok(!connection.host.starts_with("unix://"))
 }
 
 pub async fn run(
@@ -92,33 +105,75 @@ pub async fn run(
         }
         ContextCommand::Inspect { names, format } => {
             let names = if names.is_empty() { vec![current] } else { names };
-            let get =
-                async |name: &str| Ok(Details { name: name.into(), endpoint: saved.get(name)? });
+            let get = async |name: &str| {
+                let cluster = saved.clusters.get(name).cloned().unwrap_or_default().cluster;
+                Ok(Details { name: name.into(), endpoint: saved.get(name)?, cluster })
+            };
             return details::print(&names, format.format.as_deref(), context, get).await;
         }
         ContextCommand::Create { name, endpoint, description } => {
             let description = description.unwrap_or_default();
-            saved.add(&name, Endpoint { description, ..parse(&endpoint)? })?;
+            let endpoint = Endpoint { description, ..parse(&endpoint)? };
+            Saved::edit(|saved| saved.add(&name, endpoint, Known::default()))?;
+            name
+        }
+        ContextCommand::Update { name, adopt, endpoint, description } => {
+            let present = saved.get(&name)?;
+            if name == DEFAULT {
+                return Err(CliError::refused(what("context update", &name), "it is built in"));
+            }
+            let mut known = saved
+                .clusters
+                .remove(&name)
+                .or_else(|| Known::of_host(&present.host).filter(|_| endpoint.is_some()));
+            let mut next = endpoint.as_deref().map_or_else(|| Ok(present.clone()), parse)?;
+            next.description = description.unwrap_or(present.description);
+            if adopt || endpoint.is_some() {
+                known = Some(cluster_at(&name, &next, known.filter(|_| !adopt)).await?);
+            }
+            Saved::edit(|saved| {
+                saved.contexts.insert(name.clone(), next);
+                saved.clusters.extend(known.map(|known| (name.clone(), known)));
+                Ok(())
+            })?;
             name
         }
         ContextCommand::Join { name, token } => {
             // The invitation works only once, so the name is checked first.
-            saved.add(&name, Endpoint::default())?;
-            saved.contexts.insert(name.clone(), user::join(&name, &token).await?);
-            saved.current.insert(name).clone()
+            saved.add(&name, Endpoint::default(), Known::default())?;
+            let (endpoint, known) = user::join(&name, &token).await?;
+            Saved::edit(|saved| {
+                saved.current = Some(name.clone());
+                saved.add(&name, endpoint, known)
+            })?;
+            name
         }
         ContextCommand::Use { name } => {
             saved.get(&name)?;
-            saved.current.insert(name).clone()
+            Saved::edit(|saved| Ok(saved.current.insert(name).clone()))?
         }
         ContextCommand::Rm { force, names } => {
-            names.iter().try_for_each(|name| saved.remove(name, force))?;
+            Saved::edit(|saved| names.iter().try_for_each(|name| saved.remove(name, force)))?;
             names.iter().for_each(|name| user::forget(name));
             names.join("\n")
         }
     };
-    saved.save().map_err(|source| CliError::io("cannot save the contexts", source))?;
     context.line(&changed)
+}
+
+/// Asks an endpoint for its cluster, which must be the `expected` one.
+async fn cluster_at(name: &str, endpoint: &Endpoint, expected: Option<Known>) -> Result<Known> {
+    let mut connection = Connection::new("");
+    endpoint.clone().apply(&mut connection);
+    let (client, info) = selected::greet(&connection, false).await?;
+    if expected.is_some_and(|known| !known.cluster.is_empty() && known.cluster != info.cluster_id) {
+        let why = format!("{} is not in the cluster of this context", endpoint.host);
+        return Err(CliError::refused(what("context update", name), why)
+            .or_hint("to change the cluster too, add --adopt"));
+    }
+    let mut known = Known::default();
+    known.learn(&client, &info, &endpoint.host).await;
+    Ok(known)
 }
 
 fn parse(text: &str) -> Result<Endpoint> {
@@ -162,6 +217,7 @@ pub fn set_own(path: &Path, name: &str, description: &str, host: Option<&str>) -
     match (host, is_own) {
         (_, Some(false)) | (None, None) => return Ok(()),
         (Some(host), _) => {
+            saved.clusters.insert(name.to_owned(), Known::default());
             let (description, host) = (description.to_owned(), host.to_owned());
             saved
                 .contexts
@@ -201,25 +257,22 @@ pub fn name_for(given: Option<&str>, servers: &[Server]) -> Result<String> {
 }
 
 /// Saves the logins of these nodes, and makes a context for a manager the current one.
-pub fn remember(servers: &[Server], current: Option<(&str, &Server)>) -> Result {
-    let path = required_file()?;
-    let failed = |source| CliError::io(path.display(), source);
-    let _lock = lock(&path).map_err(failed)?;
-    let mut saved = Saved::load_from(&path)?;
-    saved.logins.extend(servers.iter().map(|it| (it.info.node_id.clone(), it.login().to_string())));
-    if let Some((name, manager)) = current {
+/// Returns whether that context has belonged to another cluster.
+pub fn remember(servers: &[Server], current: Option<(&str, &Server)>) -> Result<bool> {
+    Saved::edit(|saved| {
+        saved
+            .logins
+            .extend(servers.iter().map(|it| (it.info.node_id.clone(), it.login().to_string())));
+        let Some((name, manager)) = current else { return Ok(false) };
         saved.contexts.entry(name.to_owned()).or_default().host = manager.uri();
         saved.current = Some(name.to_owned());
-        let others = servers.iter().filter(|it| it.info.is_manager).map(Server::uri).collect();
-        managers::Known {
-            cluster: manager.info.cluster_id.clone(),
-            addresses: Vec::new(),
-            hosts: others,
-            last: None,
-        }
-        .save(&manager.uri());
-    }
-    saved.save_to(&path).map_err(failed)
+        let cluster = &manager.info.cluster_id;
+        // Those that have just been promoted do not know it yet. The first command sorts out the workers.
+        let hosts = servers.iter().map(Server::uri).collect();
+        let known = Known { cluster: cluster.clone(), hosts, ..Known::default() };
+        let former = saved.clusters.insert(name.to_owned(), known).unwrap_or_default();
+        Ok(!former.cluster.is_empty() && former.cluster != *cluster)
+    })
 }
 
 /// Returns the logins that [`remember`] has saved, by the IDs of their nodes.
@@ -252,8 +305,15 @@ impl Saved {
         read.map_err(|source| CliError::io(path.display(), source))
     }
 
-    fn save(&self) -> io::Result<()> {
-        self.save_to(&file().ok_or_else(|| io::Error::other("HOME is not set"))?)
+    /// Changes the file under its lock.
+    fn edit<T>(change: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+        let path = required_file()?;
+        let failed = |source| CliError::io("cannot save the contexts", source);
+        let _lock = lock(&path).map_err(failed)?;
+        let mut saved = Self::load_from(&path)?;
+        let result = change(&mut saved)?;
+        saved.save_to(&path).map_err(failed)?;
+        Ok(result)
     }
 
     fn save_to(&self, path: &Path) -> io::Result<()> {
@@ -277,13 +337,14 @@ impl Saved {
         })
     }
 
-    fn add(&mut self, name: &str, endpoint: Endpoint) -> Result {
+    fn add(&mut self, name: &str, endpoint: Endpoint, known: Known) -> Result {
         check_name(Field::ContextName, name)
             .map_err(|why| CliError::usage("context create", why))?;
         if self.get(name).is_ok() {
             return Err(CliError::refused(what("context", name), "already exists"));
         }
         self.contexts.insert(name.to_owned(), endpoint);
+        self.clusters.insert(name.to_owned(), known);
         Ok(())
     }
 
@@ -291,6 +352,7 @@ impl Saved {
         self.get(name)?;
         let refused = |why| CliError::refused(what("context rm", name), why);
         self.contexts.remove(name).ok_or_else(|| refused("it is built in"))?;
+        self.clusters.remove(name);
         if self.current.take_if(|current| current == name).is_some() && !force {
             return Err(refused("it is the current context").or_hint("weft context use default"));
         }

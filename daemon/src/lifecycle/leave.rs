@@ -96,7 +96,7 @@ async fn leave_locked(node: &Arc<Node>, force: bool) -> Result<(), Status> {
     }
     node.worker().leave().await;
     node.membership().erase().map_err(disk_error)?;
-    node.set_locked(false);
+    node.set_locked(None);
     Ok(())
 }
 

@@ -43,7 +43,7 @@ pub async fn start(
         Some(StoredMember::Open(member, identity)) => resume(&node, member, identity).await?,
         Some(StoredMember::Locked(member)) => {
             tracing::warn!(node = %member.node, "{LOCKED}");
-            node.set_locked(true);
+            node.set_locked(Some(member.cluster));
         }
         None => {
             node.membership()
@@ -82,7 +82,7 @@ pub async fn unlock(node: &Arc<Node>, key: &str) -> Result<(), Status> {
         node.membership().lock();
         return Err(failed("failed to start this manager", error.as_ref()));
     }
-    node.set_locked(false);
+    node.set_locked(None);
     tracing::info!("manager unlocked");
     Ok(())
 }

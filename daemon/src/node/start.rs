@@ -65,7 +65,7 @@ impl Node {
             changing: Mutex::new(()),
             encrypting: Mutex::new(()),
             stopping: AtomicBool::new(false),
-            locked: AtomicBool::new(false),
+            locked: Default::default(),
         });
         // The leader needs the plugins of all networks of the cluster.
         let slot = Arc::downgrade(&node.slot);

@@ -186,6 +186,12 @@ impl AuthorizationLayer {
         };
         let manager = self.slot.load_full();
         let manager = manager.as_deref();
+        super::expected::check(rule.path, request.headers(), || self.cluster(manager)).map_err(
+            |status| {
+                // A daemon that stops has let go of its cluster.
+                answer(if (self.cluster_facts)().stopping { self.not_a_manager() } else { status })
+            },
+        )?;
         let mut sender = sender_of(&mut request, manager).map_err(answer)?;
         let person = person::name(&sender.origin, manager.map(Manager::view).as_deref());
         let is_user = matches!(

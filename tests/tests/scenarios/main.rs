@@ -16,6 +16,7 @@ mod cluster_upgrade;
 mod compose;
 mod contacts;
 mod containers;
+mod contexts;
 mod credentials;
 mod demo;
 mod devices;

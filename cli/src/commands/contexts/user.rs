@@ -6,11 +6,14 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use weft_client::{Client, Connection, login};
+use weft_client::{Client, ConnectOptions, Connection, Home, login};
 use weft_identity::{Identity, Role, UserToken};
 
 use super::{Endpoint, managers::Known, required_file};
-use crate::error::{CliError, Result};
+use crate::{
+    args::scope::Scope,
+    error::{CliError, Result},
+};
 
 const KEY: &str = "WEFT_KEY";
 /// Age of a certificate from which a command renews it.
@@ -37,27 +40,23 @@ fn save(identity: &Identity, roots: &Path, own: &Path) -> Result {
         .and_then(|()| replace(own, identity.chain_pem() + &identity.key_pem()))
 }
 
-pub(super) async fn join(context: &str, token: &str) -> Result<Endpoint> {
+pub(super) async fn join(context: &str, token: &str) -> Result<(Endpoint, Known)> {
     let (token, dir) = (parse("context join", token)?, directory(context)?);
     fs::create_dir_all(&dir).map_err(|error| CliError::io(dir.display(), error))?;
     let (host, identity) = login::with_token("context join", &token, false).await?;
     let (roots, own) = (dir.join("ca.pem"), dir.join("user.pem"));
     save(&identity, &roots, &own)?;
     let hosts = token.managers.iter().map(|it| format!("tcp://{it}")).collect();
-    Known {
-        cluster: identity.subject().cluster_id.clone(),
-        addresses: token.managers,
-        hosts,
-        last: None,
-    }
-    .save(&host);
-    Ok(Endpoint {
+    let cluster = identity.subject().cluster_id.clone();
+    let known = Known { cluster, addresses: token.managers, hosts, ..Known::default() };
+    let endpoint = Endpoint {
         description: String::new(),
         host,
         ca: Some(roots),
         cert: Some(own.clone()),
         key: Some(own),
-    })
+    };
+    Ok((endpoint, known))
 }
 
 pub(super) fn forget(context: &str) {
@@ -80,7 +79,12 @@ pub async fn renew(client: &Client, connection: &Connection) -> Option<()> {
 }
 
 /// Logs in with the key in the environment. With `has_host`, the connection names the manager.
-pub async fn with_key(connection: &mut Connection, key: &str, has_host: bool) -> Result {
+pub async fn with_key(
+    connection: &Connection,
+    key: &str,
+    has_host: bool,
+    scope: Scope,
+) -> Result<Client> {
     let mut token = parse(KEY, key)?;
     if has_host {
         let address = connection.host.strip_prefix("tcp://");
@@ -94,6 +98,14 @@ pub async fn with_key(connection: &mut Connection, key: &str, has_host: bool) ->
         ];
     }
     let (host, identity) = login::with_token(KEY, &token, true).await?;
-    (connection.host, connection.identity) = (host, Some(identity));
-    Ok(())
+    // The first manager is the host of a key: another has other containers and volumes.
+    let first = format!("tcp://{}", token.managers[0]);
+    let home = match host == first || scope == Scope::Daemon {
+        true => Home::Connected,
+        false => Home::Away(format!("{first} does not answer")),
+    };
+    let mut options = ConnectOptions::default();
+    options.identity = Some(identity);
+    let connection = Connection { host, ..connection.clone() };
+    Ok(Client::connect_with(&connection, &options).await?.with_home(home))
 }

@@ -31,7 +31,12 @@ pub async fn run(args: &UpArgs, context: &mut Context<'_>) -> Result {
     install(&mut servers, &releases, args, context).await?;
     let entry = join(&mut servers, args, context).await?;
     let nodes = promote(&servers, &servers[entry], args, context).await?;
-    contexts::remember(&servers, Some((&name, &servers[entry])))?;
+    if contexts::remember(&servers, Some((&name, &servers[entry])))? {
+        warn(
+            &format!("context {name} belonged to another cluster, and now leads to this one"),
+            context,
+        );
+    }
 
     let mut rows = Vec::new();
     for (server, verb) in servers.iter().zip(verbs) {

@@ -127,12 +127,16 @@ impl<'a> Copies<'a> {
             None => {
                 let mut nodes = nodes.clone();
                 // Nodes report a volume only after it has had files for some seconds.
-                if !nodes.contains(&self.own.hostname)
+                if !self.client.stands_in()
+                    && !nodes.contains(&self.own.hostname)
                     && local(self.client, self.name).await.is_some()
                 {
                     nodes.push(self.own.hostname.clone());
                 }
                 match &nodes[..] {
+                    [] if self.client.stands_in() => {
+                        "no node that answers is known to have it".to_owned()
+                    }
                     [] => return Ok(self.here()),
                     [only] if *only == self.own.hostname => return Ok(self.here()),
                     [only] => {

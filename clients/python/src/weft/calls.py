@@ -15,14 +15,19 @@ FIRST_PAUSE = 0.05
 MAX_PAUSE = 1.0
 # The schema of this package: an update keeps the fields of later releases.
 SCHEMA_LEVEL = 3
+#: After one of these calls, the host is in another cluster or in none.
+MEMBERSHIP = tuple(f"/weft.v1.ClusterService/{name}" for name in ("Init", "Join", "Leave", "Restore"))
 
 
 class Details(grpc.ClientCallDetails):
     """Details of a call, with the time that is left and the target node."""
 
-    def __init__(self, given: grpc.ClientCallDetails, timeout: float | None, node: str | None) -> None:
+    def __init__(
+        self, given: grpc.ClientCallDetails, timeout: float | None, node: str | None, cluster: str | None = None
+    ) -> None:
         self.method, self.timeout = given.method, timeout
-        self.metadata = (*(given.metadata or ()), *([("weft-node", node)] if node else []))
+        target = (("weft-node", node), ("weft-cluster", cluster))
+        self.metadata = (*(given.metadata or ()), *((key, value) for key, value in target if value))
         # gRPC takes the attributes that are missing here from `given`.
 
 
@@ -68,8 +73,9 @@ class Calls(
         unknown: errors.CallError | None = None
         while True:
             host = self._channels.current
-            outcome = send(Details(details, deadline and deadline - time.monotonic(), self._node), request)
+            outcome = send(self._details(details, deadline and deadline - time.monotonic()), request)
             if not isinstance(failure := outcome.exception(), grpc.RpcError):
+                self._follow_membership(details)
                 return outcome
             error = errors.from_rpc(failure, getattr(request, "request_id", ""))
             if isinstance(error, errors.OutcomeUnknown):
@@ -83,16 +89,24 @@ class Calls(
                 raise unknown or error
 
     def intercept_unary_stream(self, send: Callable[..., Any], details: grpc.ClientCallDetails, request: Any) -> Any:
-        return Stream(send(Details(details, details.timeout, self._node), request))
+        return Stream(send(self._details(details, details.timeout), request))
 
     def intercept_stream_stream(self, send: Callable[..., Any], details: grpc.ClientCallDetails, requests: Any) -> Any:
         return self.intercept_unary_stream(send, details, requests)
 
     def intercept_stream_unary(self, send: Callable[..., Any], details: grpc.ClientCallDetails, requests: Any) -> Any:
-        outcome = send(Details(details, details.timeout, self._node), requests)
+        outcome = send(self._details(details, details.timeout), requests)
         if isinstance(failure := outcome.exception(), grpc.RpcError):
             raise errors.from_rpc(failure)
+        self._follow_membership(details)
         return outcome
+
+    def _details(self, given: grpc.ClientCallDetails, timeout: float | None) -> Details:
+        return Details(given, timeout, self._node, self._channels.cluster)
+
+    def _follow_membership(self, done: grpc.ClientCallDetails) -> None:
+        if done.method in MEMBERSHIP:
+            self._channels.cluster = None
 
 
 def is_transient(error: errors.CallError, hosts: int) -> bool:

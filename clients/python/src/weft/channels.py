@@ -60,6 +60,7 @@ class Channels:
             self._channels = [_open(endpoint, opened) for endpoint in endpoints]
             self._opened = opened.pop_all()
         self.current = 0
+        self.cluster = endpoints[0].cluster if endpoints else None
         self.is_closed = False
 
     def __len__(self) -> int:

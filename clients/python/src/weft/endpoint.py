@@ -21,6 +21,8 @@ class Endpoint:
     ca: File | None = None
     cert: File | None = None
     key: File | None = None
+    #: ID of the cluster that the daemon must be in.
+    cluster: str | None = None
 
 
 def find(context: str | None = None) -> Endpoint:
@@ -38,6 +40,7 @@ def find(context: str | None = None) -> Endpoint:
             return Endpoint(DEFAULT_HOST)
         if (found := saved.get("contexts", {}).get(name)) is None:
             raise SettingsError(f"context {name}: no such context", "weft context ls")
-        return Endpoint(found["Host"], found.get("Ca"), found.get("Cert"), found.get("Key"))
+        known = saved.get("clusters", {}).get(name, {})
+        return Endpoint(found["Host"], found.get("Ca"), found.get("Cert"), found.get("Key"), known.get("cluster"))
     except (OSError, ValueError, LookupError, TypeError, AttributeError) as error:
         raise SettingsError(f"{path}: cannot read the contexts: {error!r}", "weft context ls") from error

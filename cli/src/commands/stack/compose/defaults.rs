@@ -16,7 +16,7 @@ use weft_proto::v1;
 use super::mounts::{derived_name, volume};
 use crate::{
     commands::{Context, unnamed_volumes::credentials_for},
-    error::Result,
+    error::{CliError, Result},
 };
 
 /// Label of a volume that has no name in the file.
@@ -112,8 +112,8 @@ pub(super) fn name_volumes(
 pub(super) fn keep_with_host(
     spec: &mut v1::ServiceSpec,
     present: &[&v1::ServiceSpec],
-    own: &str,
-) -> Option<String> {
+    own: Option<&str>,
+) -> Option<Result<String>> {
     let binds =
         mounts_of(spec).iter().filter(|it| it.r#type == "bind").map(|it| it.source.as_str());
     let devices =
@@ -126,10 +126,15 @@ pub(super) fn keep_with_host(
     if constraints.iter().any(|it| it.starts_with("node.") || it.starts_with("engine.")) {
         return None;
     }
-    let host = present.iter().find_map(|it| it.labels.get(HOST)).map_or(own, String::as_str);
+    let Some(host) = present.iter().find_map(|it| it.labels.get(HOST)).map(String::as_str).or(own)
+    else {
+        let why = format!("uses {used} of the context's host, which is down or no manager");
+        let hint = "choose its node with the constraint node.hostname==NAME";
+        return Some(Err(CliError::refused(&spec.name, why).or_hint(hint)));
+    };
     constraints.push(format!("node.hostname=={host}"));
     spec.labels.insert(HOST.to_owned(), host.to_owned());
-    Some(format!("{}: stays on node {host}, whose {used} it uses", spec.name))
+    Some(Ok(format!("{}: stays on node {host}, whose {used} it uses", spec.name)))
 }
 
 /// Gives the owner of a network namespace the node constraints of those that share it.

@@ -73,6 +73,7 @@ pub(super) async fn run(
     build::build(client, args.builder, flags, &mut deployment, context).await?;
     deploy::pin_images(client, &mut deployment, &before, flags, context).await?;
     let host = call!(client, WHAT, cluster.info(v1::InfoRequest {}))?.hostname;
+    let host = Some(&*host).filter(|_| !client.stands_in());
     for spec in &mut deployment.request.services {
         let old = present.iter().copied().find(|it| it.name == spec.name);
         let declared = match deployment.declared.get(&spec.name) {
@@ -80,7 +81,7 @@ pub(super) async fn run(
             None => defaults::declared_volumes(client, spec, old, context).await?,
         };
         plan.extend(defaults::name_volumes(&name, spec, old, declared));
-        plan.extend(defaults::keep_with_host(spec, &present, &host));
+        plan.extend(defaults::keep_with_host(spec, &present, host).transpose()?);
         serving.release_safely(spec);
     }
     defaults::keep_owners_with_sidecars(&mut deployment.request.services);
