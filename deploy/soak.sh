@@ -45,7 +45,7 @@ for name; do
     *) ignored=only ;;
   esac
   [ "$name" != packages ] || deploy/setup.sh deb
-  [ "$name" != upgrades ] || for release in 0.1.0 0.2.0 0.3.0; do deploy/release.sh $release; done
+  [ "$name" != upgrades ] || for release in 0.1.0 0.2.0 0.3.0 0.4.0; do deploy/release.sh $release; done
   WEFT_SOAK=1 cargo nextest run --workspace --profile soak --cargo-profile "${PROFILE:-soak}" --run-ignored $ignored \
     -E "${filters[$name]}" </dev/null || code=1
 done

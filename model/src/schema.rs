@@ -18,10 +18,11 @@ use serde::{Serialize, Serializer, ser};
 pub type Level = u32;
 
 /// Earlier releases with their schemas, oldest first.
-const RECORDED: [(&str, &str); 3] = [
+const RECORDED: [(&str, &str); 4] = [
     ("0.1.0", include_str!("schema/0.1.0.txt")),
     ("0.2.0", include_str!("schema/0.2.0.txt")),
     ("0.3.0", include_str!("schema/0.3.0.txt")),
+    ("0.4.0", include_str!("schema/0.4.0.txt")),
 ];
 
 pub const LEVEL: Level = RECORDED.len() as Level;
@@ -133,12 +134,13 @@ fn level_of_part(part: &Part) -> Level {
     if REPEATED.contains(&part.type_name) || ADVISORY.contains(&(part.type_name, part.name)) {
         return 0;
     }
-    let has = |schema: &Schema| match schema.get(part.type_name) {
-        Some(parts) => parts.contains(&(part.variant, part.name)),
-        // A type of another crate, or a new type, which only a new part refers to.
-        None => true,
-    };
-    SCHEMAS.iter().position(has).map_or(LEVEL, |level| level as Level)
+    let of_type = SCHEMAS.iter().position(|schema| schema.contains_key(part.type_name));
+    let of_part = SCHEMAS.iter().position(|schema| {
+        schema.get(part.type_name).is_some_and(|parts| parts.contains(&(part.variant, part.name)))
+    });
+    // The first parts of a type have the level of the part that refers to it. So do those of a type
+    // of another crate.
+    if of_part == of_type { 0 } else { of_part.map_or(LEVEL, |level| level as Level) }
 }
 
 /// Serializer that passes every part of a value to a function, and writes nothing.
@@ -371,5 +373,67 @@ impl ser::SerializeMap for Parts<'_> {
 
     fn end(self) -> Result<(), EncodeError> {
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde::ser::{SerializeStruct as _, SerializeStructVariant as _};
+
+    use super::*;
+
+    /// A value that has one part.
+    struct Only(Part);
+
+    impl Serialize for Only {
+        fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+            let Part { type_name, variant, name } = self.0;
+            if !variant.is_empty() {
+                let mut fields = serializer.serialize_struct_variant(type_name, 0, variant, 1)?;
+                fields.serialize_field(name, &())?;
+                return fields.end();
+            }
+            if name.starts_with(char::is_uppercase) {
+                return serializer.serialize_unit_variant(type_name, 0, name);
+            }
+            let mut fields = serializer.serialize_struct(type_name, 1)?;
+            fields.serialize_field(name, &())?;
+            fields.end()
+        }
+    }
+
+    fn level(part: Part) -> Level {
+        needs(&Only(part)).map_or(0, |(level, _)| level)
+    }
+
+    #[test]
+    fn each_part_that_a_release_added_to_a_type_needs_that_release() {
+        let mut checked = 0;
+        for (expected, pair) in (1..).zip(SCHEMAS.windows(2)) {
+            for (&type_name, before) in pair[0].iter().filter(|(name, _)| !REPEATED.contains(name))
+            {
+                for &(variant, name) in pair[1][type_name].difference(before) {
+                    if !ADVISORY.contains(&(type_name, name)) {
+                        let part = Part { type_name, variant, name };
+                        assert_eq!(level(part), expected, "{part:?}");
+                        checked += 1;
+                    }
+                }
+            }
+        }
+        assert!(checked > 200, "only {checked} parts differ");
+    }
+
+    #[test]
+    fn an_unrecorded_part_of_any_type_needs_this_release() {
+        for &type_name in
+            SCHEMAS.iter().flat_map(Schema::keys).filter(|name| !REPEATED.contains(name))
+        {
+            assert_eq!(
+                level(Part { type_name, variant: "", name: "unrecorded" }),
+                LEVEL,
+                "{type_name}"
+            );
+        }
     }
 }

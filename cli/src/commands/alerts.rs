@@ -35,7 +35,7 @@ pub(super) async fn run(
 ) -> Result {
     match command {
         AlertCommand::Add(args) => {
-            leader::check_current(client, "alert add").await?;
+            leader::check_release(client, "alert add", "0.4.0").await?;
             let [url, url_secret, sign_secret] =
                 [args.url, args.url_secret, args.sign_secret].map(Option::unwrap_or_default);
             let format = if args.heartbeat { "heartbeat".to_owned() } else { args.format };

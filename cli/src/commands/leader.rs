@@ -2,7 +2,7 @@
 //! of a route.
 
 use weft_client::{Client, pages};
-use weft_model::schema::{LEVEL, level_of, release};
+use weft_model::schema::{level_of, release};
 use weft_proto::{Message, convert::level, v1};
 
 use crate::error::{CliError, Result};
@@ -14,18 +14,21 @@ pub(super) async fn check_understands(
     name: &str,
     message: &impl Message,
 ) -> Result {
-    match level::of_sender(name, message, 0, &[]) < LEVEL {
-        true => Ok(()),
-        false => check_current(client, what).await,
+    match level::of_sender(name, message, 0, &[]) {
+        // The settings of earlier releases guard nothing.
+        ..=2 => Ok(()),
+        level => check_release(client, what, release(level)).await,
     }
 }
 
-pub(super) async fn check_current(client: &Client, what: &str) -> Result {
+/// Checks that all managers run the `needed` release, or a later one.
+pub(super) async fn check_release(client: &Client, what: &str, needed: &str) -> Result {
     let nodes: Vec<v1::Node> = pages!(client, what, nodes, v1::ListNodesRequest::default())?;
-    let old = nodes.iter().find(|it| it.manager.is_some() && level_of(&it.engine_version) < LEVEL);
+    let old = nodes
+        .iter()
+        .find(|it| it.manager.is_some() && level_of(&it.engine_version) < level_of(needed));
     old.map_or(Ok(()), |v1::Node { hostname, engine_version, .. }| {
-        let why =
-            format!("needs Weft {}, and manager {hostname} runs {engine_version}", release(LEVEL));
+        let why = format!("needs Weft {needed}, and manager {hostname} runs {engine_version}");
         Err(CliError::refused(what, why).or_hint("weft cluster upgrade"))
     })
 }

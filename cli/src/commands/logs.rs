@@ -102,7 +102,7 @@ pub async fn services(
         since: since(&args.flags, now),
     };
     if !request.others.is_empty() {
-        super::leader::check_current(client, what).await?;
+        super::leader::check_release(client, what, "0.4.0").await?;
     }
     let mut stream = client.services().logs(request).await.map_err(refused)?.into_inner();
     let (mut prefixes, mut outputs) = (Prefixes::default(), Outputs::default());

@@ -94,7 +94,7 @@ async fn create(client: &Client, args: &ServiceCreateArgs, context: &mut Context
     unnamed_volumes::of_specs(client, std::slice::from_ref(&spec), context).await?;
     notices::release(context)?;
     if spec.max_error_ratio.is_some() || spec.rules.is_some() {
-        leader::check_current(client, &what).await?;
+        leader::check_release(client, &what, "0.4.0").await?;
     }
     let is_scheduled = spec.schedule.is_some();
     let request = v1::CreateServiceRequest { spec: Some(spec), request_id: request_id() };
@@ -358,7 +358,7 @@ async fn change(
         if pause_after > 0
             || request.spec.iter().any(|it| it.max_error_ratio.is_some() || it.rules.is_some())
         {
-            leader::check_current(client, command).await?;
+            leader::check_release(client, command, "0.4.0").await?;
         }
         let result = retry!(client, services.update(request)).await;
         match result {

@@ -31,7 +31,7 @@ pub(super) async fn run(
     match command {
         UserCommand::Add { name, grant, key, ttl } => {
             let what = &what("user add", &name);
-            leader::check_current(client, what).await?;
+            leader::check_release(client, what, "0.4.0").await?;
             let request = v1::AddUserRequest {
                 name,
                 grant: Some(with(v1::Grant::default(), grant)),

@@ -12,8 +12,11 @@ use weft_model::schema::Level;
 use super::mask::POOL;
 
 /// The API of each level from 1 on. Clients of level 0 send neither masks nor stacks.
-const RECORDED: [&str; LEVEL as usize - 1] =
-    [include_str!("../schema/0.2.0.txt"), include_str!("../schema/0.3.0.txt")];
+const RECORDED: [&str; LEVEL as usize - 1] = [
+    include_str!("../schema/0.2.0.txt"),
+    include_str!("../schema/0.3.0.txt"),
+    include_str!("../schema/0.4.0.txt"),
+];
 
 /// The level of each recorded field, by the names of message and field.
 static LEVELS: LazyLock<BTreeMap<(&str, &str), Level>> = LazyLock::new(|| {

@@ -182,6 +182,12 @@ fn client_of_0_3_0_works_after_an_upgrade_under_load() {
     upgraded("0.3.0");
 }
 
+#[test]
+#[ignore = "soak: builds the old release"]
+fn client_of_0_4_0_works_after_an_upgrade_under_load() {
+    upgraded("0.4.0");
+}
+
 fn upgraded(release: &str) -> Lab {
     let old = program(release);
     let lab = cluster(&old, &[]);

@@ -44,6 +44,12 @@ fn rolling_upgrade_from_0_3_0_interrupts_nothing() {
     upgrade("0.3.0", &[]);
 }
 
+#[test]
+#[ignore = "soak: builds the old release"]
+fn rolling_upgrade_from_0_4_0_interrupts_nothing() {
+    upgrade("0.4.0", &[]);
+}
+
 /// Upgrades a cluster of `release`. `newer` are flags of a service that this release lacks, if any.
 fn upgrade(release: &str, newer: &[&str]) {
     let old = program(release);

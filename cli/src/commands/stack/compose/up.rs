@@ -34,7 +34,7 @@ pub(super) async fn run(
     alone: &[String],
     context: &mut Context<'_>,
 ) -> Result {
-    leader::check_current(client, WHAT).await?;
+    leader::check_release(client, WHAT, "0.4.0").await?;
     let (flags, before) = (&flags(args), deploy::services(client, WHAT).await?);
     let present = Vec::from_iter(before.values().filter_map(|it| it.spec.as_ref()));
     let bindings = call!(client, WHAT, bindings.list(v1::ListBindingsRequest {}))?.bindings;
