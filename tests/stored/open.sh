@@ -44,6 +44,9 @@ boot() {
   for layer in $(on "$n" find /var/lib/weft -path '*/images/*/bin/sh' -printf '%h\n'); do
     on "$n" cp "$(command -v busybox)" "$layer"
   done
+  # Kept logs and flows expire, so their dates move to the present.
+  on "$n" find /var/lib/weft \( -name flows.json -o -path '*/logs/*/task.json' \) \
+    -exec sed -Ei "s/(\"(ends|last)\":\{\"secs_since_epoch\":)[0-9]+/\1$(date +%s)/g" {} +
   ip link add "port$n" master switch up type veth peer name eth0 netns "${holders[n]}"
   on "$n" sh -ec "ip link set lo up; ip address add 10.99.0.$n/24 dev eth0; ip link set eth0 up
     ip route add default via 10.99.0.254"
@@ -57,7 +60,14 @@ show() {
   case $2 in
     cluster.json) on "$1" weft cluster inspect ;;
     bindings.txt) on "$1" weft volume ls --cluster --format '{{.Name}} {{.Node}}' ;;
-    contexts.json) XDG_CONFIG_HOME=$output/config weft context inspect far viewer ;;
+    contexts.json) XDG_CONFIG_HOME=$output/config sh -c 'weft context ls -q | grep -vx default | xargs weft context inspect' ;;
+    audit.txt)
+      on "$1" weft audit --format '{{.Time}}|{{.User}}|{{.Action}}|{{.Object}}|{{.Stack}}|{{.Refused}}|{{.Detail}}' |
+        grep -Fxf "$stored/shown/audit.txt"
+      ;;
+    flows.txt) on "$1" weft flows --format '{{.From}} {{.To}} {{.Port}} {{.Attempts}} {{.Verdict}}' till ;;
+    history.txt) on "$1" weft stack history --format '{{.Release}} {{.User}} {{.State}} {{.Changed}} {{.Images}}' till ;;
+    kept-logs.txt) on "$1" weft service logs --raw talker | sort -u ;;
     containers.json) on "$1" sh -c 'weft ps -aq | xargs weft inspect' ;;
     *s.json) on "$1" sh -c "weft $kind ls -q | sort -u | xargs weft $kind inspect" ;;
     *-ls.txt) on "$1" weft "${2%-ls.txt}" ls ;;
@@ -102,6 +112,11 @@ done
 held_back() { { on "$1" weft doctor || :; } | grep -cE 'as in 0.2: (the host has routes|scaling down)' || :; }
 [[ $stored = */0.[12].0 ]] && is_old=1 || is_old=0
 [ "$(held_back 1)" = $((2 * is_old)) ] || { echo "error: the origin of the cluster is mistaken" && exit 1; }
+# The keys expire in February 2028.
+if [ -e "$stored/ci.key" ] && [ "$(date +%Y)" -lt 2028 ]; then
+  WEFT_KEY=$(cat "$stored/ci.key") on 2 weft stack ps till >&2
+  if WEFT_KEY=$(cat "$stored/gone.key") on 2 weft stack ls; then echo "error: a removed key works" && exit 1; fi
+fi
 if [ -e "$stored/ledger.tar.zst" ]; then
   on 1 weft volume restore copy "$stored/ledger.tar.zst" >&2
   on 1 weft run --rm -v copy:/copy app:1 ls /copy | grep . >&2

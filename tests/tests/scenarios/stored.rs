@@ -44,6 +44,11 @@ fn state_and_backups_of_0_3_0_are_shown_as_before() {
     open("0.3.0", 5);
 }
 
+#[test]
+fn state_and_backups_of_0_4_0_are_shown_as_before() {
+    open("0.4.0", 5);
+}
+
 /// Compares all recorded output of a release, and `restored` files after restoring its backup.
 fn open(release: &str, restored: usize) {
     let home = Path::new(env!("CARGO_MANIFEST_DIR")).join("stored");
@@ -86,7 +91,8 @@ fn files(dir: &Path) -> Vec<String> {
 fn read(dir: &Path, file: &str) -> Value {
     let text = fs::read_to_string(dir.join(file)).unwrap();
     let mut value = match file {
-        "bindings.txt" | "data.txt" | "logs.txt" => return text.into(),
+        "audit.txt" | "bindings.txt" | "data.txt" | "flows.txt" | "history.txt"
+        | "kept-logs.txt" | "logs.txt" => return text.into(),
         "names.txt" => {
             // The answers for IPv4 and IPv6 arrive in any order.
             let mut lines: Vec<&str> = text.lines().collect();
