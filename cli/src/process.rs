@@ -225,10 +225,15 @@ impl Way {
         Ok(match self {
             Self::Context(selected) => {
                 let result = selected.connect(connection, scope, context.err).await;
-                if let (Ok(client), Scope::Cluster | Scope::Both) = (&result, scope) {
-                    contexts::renew(client, connection).await;
+                match (&result, scope) {
+                    // The old certificate may end as soon as there is a new one.
+                    (Ok(client), Scope::Cluster | Scope::Both)
+                        if contexts::renew(client, connection).await.is_some() =>
+                    {
+                        client.another().await
+                    }
+                    _ => result,
                 }
-                result
             }
             Self::Key { key, has_host } => {
                 Ok(contexts::with_key(connection, key, *has_host, scope).await?)

@@ -174,6 +174,7 @@ impl ClusterService for ClusterApi {
             node_id,
             is_manager,
             managers,
+            next_root,
             manager_count,
             node_count,
             ..
@@ -187,6 +188,7 @@ impl ClusterService for ClusterApi {
             node_id,
             is_manager,
             managers,
+            next_root,
             manager_count,
             node_count,
             ..Default::default()
@@ -317,6 +319,13 @@ async fn info(node: &Node) -> Result<InfoResponse, Status> {
     info.cluster_active = true;
     info.node_id = member.node.to_string();
     info.is_manager = node.manager().is_some();
+    if let Some(state) = node.manager().map(|manager| manager.view())
+&& let Some(next) = state.cluster().and_then(|cluster| cluster.root_rotation.as_ref())
+// A renewed client trusts only the next root.
+&& next.keep_clients && state.nodes_without_certificate_of(&next.id).next().is_none()
+    {
+        info.next_root.clone_from(&next.id);
+    }
     info.node_addr = member.announced().address.ip().to_string();
     info.data_path_addr = member.announced().data_path.to_string();
     info.managers = node.known_managers().iter().map(ToString::to_string).collect();

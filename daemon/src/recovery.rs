@@ -1,6 +1,7 @@
 //! Recovers a cluster from its last manager or from a backup.
 
 use std::{
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Weak},
     time::{Duration, SystemTime},
 };
@@ -202,19 +203,23 @@ pub(super) async fn restore(
 /// Names what has access according to a backup, which lacks the revocations that came after it.
 fn regained_access(state: &State) -> Vec<String> {
     let now = model_time(SystemTime::now());
-    let clients = state.clients().filter(|it| it.revoked.is_none() && it.expires > now).count();
-    let devices = state.devices().filter(|(_, it)| !it.removed && !it.has_expired(now)).count();
-    let kinds = [
-        (clients > 0, "client certificates", "weft cluster client-cert --ls"),
-        (state.users().next().is_some(), "users", "weft user ls"),
-        (devices > 0, "devices", "weft device ls"),
-        (state.nodes().count() > 1, "nodes", "weft node ls"),
-        (true, "join tokens", "weft cluster join-token --ls worker, and manager"),
-    ];
-    let warnings = kinds.into_iter().filter(|(any, ..)| *any).map(|(_, kind, list)| {
-        format!("{kind} that lost their access after the backup have it again, and newer ones have none; check: {list}")
+    let mut holders = BTreeMap::<_, BTreeSet<_>>::new();
+    for credential in
+        state.credentials(now).into_iter().filter(|credential| credential.validity.gives_access())
+    {
+        holders.entry(credential.kind.word()).or_default().insert(credential.holder);
+    }
+    let warning = |kind: &str, list: &str| {
+        format!(
+            "{kind}s that lost their access after the backup have it again, and newer ones have none; check{list}"
+        )
+    };
+    let of_credentials = holders.into_iter().map(|(kind, names)| {
+        warning(kind, &format!(" {}: weft cluster credentials", Vec::from_iter(names).join(", ")))
     });
-    warnings.collect()
+    of_credentials
+        .chain((state.nodes().count() > 1).then(|| warning("node", ": weft node ls")))
+        .collect()
 }
 
 /// Service through which a leader contacts nodes that may belong to earlier managers.

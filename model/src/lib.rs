@@ -11,6 +11,7 @@ mod backoff;
 pub mod check;
 pub mod command;
 pub mod compatibility;
+pub mod credential;
 pub mod error;
 pub mod fault;
 #[doc(hidden)]

@@ -7,7 +7,11 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use crate::{schema::Level, secret::SecretData, time::Time};
+use crate::{
+    schema::{Level, is_default},
+    secret::SecretData,
+    time::Time,
+};
 
 pub const LEVEL: Level = 3;
 /// Label of a container that a user with limited rights has deployed.
@@ -23,6 +27,20 @@ pub struct User {
     pub grant: Option<Arc<Grant>>,
     /// `None` once an invitation was used.
     pub token: Option<UserToken>,
+    /// The last certificate of a person. Release 0.4.0 did not record it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub login: Option<UserLogin>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UserLogin {
+    /// SHA-256 of the root certificate that has signed it.
+    pub root: [u8; 32],
+    pub expires: Time,
+}
+
+impl UserLogin {
+    pub const LEVEL: Level = 4;
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -43,6 +43,8 @@ pub enum ClusterCommand {
     UnlockKey(UnlockKeyArgs),
     /// Display and rotate the root CA
     Ca(CaArgs),
+    /// List everything that gives access to the cluster
+    Credentials(super::ListArgs),
     /// Back up the cluster state to a file
     Backup(BackupArgs),
     /// Restore a cluster from a backup

@@ -21,6 +21,13 @@ pub enum UserCommand {
         #[arg(long, value_name = "DURATION", value_parser = values::duration)]
         ttl: Option<Duration>,
     },
+    /// End a user's key, invitation or login, and print a new key or invitation
+    Renew {
+        name: String,
+        /// Validity of the invitation or key [default: 1d, or 90d for a key]
+        #[arg(long, value_name = "DURATION", value_parser = values::duration)]
+        ttl: Option<Duration>,
+    },
     /// List users
     #[command(visible_alias = "list")]
     Ls(ListArgs),

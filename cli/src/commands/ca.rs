@@ -4,8 +4,9 @@ use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 
 use weft_client::{Client, call, request_id, text_file};
 use weft_docker_types::{protobuf::duration, text::escape::one_line};
+use weft_model::credential::Kind;
 use weft_proto::v1::{
-    InspectClusterRequest, NodeState, RootRotation, RootRotationNode, RotateRootRequest,
+    Credential, InspectClusterRequest, NodeState, RootRotation, RootRotationNode, RotateRootRequest,
 };
 
 use super::Context;
@@ -68,6 +69,11 @@ fn read(flag: &str, path: Option<&PathBuf>) -> Result<String> {
     }
 }
 
+/// Client certificates are also in `clients`, which is all that managers before 0.5.0 send.
+fn of_users(rotation: &RootRotation) -> impl Iterator<Item = &Credential> {
+    rotation.ending.iter().filter(|credential| credential.kind != Kind::Certificate.word())
+}
+
 /// Prints progress changes since the last check.
 #[derive(Default)]
 struct Progress {
@@ -89,6 +95,13 @@ impl Progress {
     fn start(&mut self, rotation: Option<&RootRotation>, context: &mut Context<'_>) -> Result {
         let Some(rotation) = rotation else { return Ok(()) };
         self.root.clone_from(&rotation.root_certificate);
+        for user in of_users(rotation).filter(|_| !rotation.keep_clients) {
+            let text = format!(
+                "the {} of {} ends with the rotation: {}",
+                user.kind, user.holder, user.renewal
+            );
+            super::notices::warn(&text, context)?;
+        }
         if rotation.clients.is_empty() || rotation.keep_clients {
             return Ok(());
         }
@@ -118,6 +131,13 @@ impl Progress {
             }
         }
         if rotation.keep_clients && waiting.is_empty() {
+            for Credential { kind, holder, renewal, revocation, .. } in of_users(rotation) {
+                let by_itself = if kind == "login" { "the user's next command, " } else { "" };
+                let text = format!(
+                    "waiting for the {kind} of {holder}: {by_itself}{renewal}, or {revocation}"
+                );
+                self.line(&text, context)?;
+            }
             for name in &rotation.clients {
                 let text = format!(
                     "waiting for client {name}: weft cluster client-cert {name}, or weft cluster client-cert --revoke {name}"

@@ -71,6 +71,7 @@ pub async fn run(client: &Client, command: ClusterCommand, context: &mut Context
         }
         ClusterCommand::Unlock => autolock::unlock(client, context).await,
         ClusterCommand::UnlockKey(args) => autolock::unlock_key(client, &args, context).await,
+        ClusterCommand::Credentials(args) => super::credentials::list(client, &args, context).await,
         ClusterCommand::Ca(args) => ca::run(client, &args, context).await,
     }
 }

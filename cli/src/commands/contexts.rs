@@ -341,7 +341,8 @@ impl Saved {
         check_name(Field::ContextName, name)
             .map_err(|why| CliError::usage("context create", why))?;
         if self.get(name).is_ok() {
-            return Err(CliError::refused(what("context", name), "already exists"));
+            return Err(CliError::refused(what("context", name), "already exists")
+                .or_hint(format!("choose another name, or: weft context rm --force {name}")));
         }
         self.contexts.insert(name.to_owned(), endpoint);
         self.clusters.insert(name.to_owned(), known);

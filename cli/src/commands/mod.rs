@@ -17,6 +17,7 @@ pub mod containers;
 pub mod contexts;
 pub mod converge;
 pub mod copy;
+mod credentials;
 pub mod details;
 pub mod device;
 pub mod dial_stdio;

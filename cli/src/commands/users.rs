@@ -18,7 +18,13 @@ use crate::{
 };
 
 const COLUMNS: Columns = Columns {
-    shown: &[("Name", "NAME"), ("Rights", "RIGHTS"), ("State", "STATE"), ("Expires", "EXPIRES")],
+    shown: &[
+        ("Name", "NAME"),
+        ("Rights", "RIGHTS"),
+        ("State", "STATE"),
+        ("Expires", "EXPIRES"),
+        ("Validity", "VALIDITY"),
+    ],
     more: &[],
     id: "Name",
 };
@@ -39,15 +45,14 @@ pub(super) async fn run(
                 ttl: ttl.map(duration),
                 request_id: request_id(),
             };
-            let answer = call!(client, what, users.add(request))?;
-            print_notices(&answer.notices, context)?;
-            let end = expiry(&answer.user.unwrap_or_default());
-            if key {
-                writeln!(context.err, "The key for WEFT_KEY, valid until {end}:")?;
-                return context.line(&answer.token);
-            }
-            writeln!(context.err, "The user runs this once, until {end}:")?;
-            context.line(&format!("weft context join prod '{}'", answer.token))
+            print_token(call!(client, what, users.add(request))?, context)
+        }
+        UserCommand::Renew { name, ttl } => {
+            let what = &what("user renew", &name);
+            leader::check_release(client, what, "0.5.0").await?;
+            let request =
+                v1::RenewUserRequest { name, ttl: ttl.map(duration), request_id: request_id() };
+            print_token(call!(client, what, users.renew(request))?, context)
         }
         UserCommand::Ls(args) => {
             let filters = Filters::new(&args.filters, &["name"])?;
@@ -73,7 +78,7 @@ pub(super) async fn run(
                 } = user.grant.unwrap_or_default();
                 Ok(json!({
                     "Name": user.name, "State": user.state, "CreatedAt": time::rfc3339(user.created_at.as_ref()),
-                    "ExpiresAt": user.expires_at.map(|it| time::rfc3339(Some(&it))),
+                    "ExpiresAt": user.expires_at.map(|it| time::rfc3339(Some(&it))), "Validity": user.validity,
                     "Admin": admin, "Read": read, "Deploy": deploy, "Exec": exec, "Routes": routes, "Ports": ports,
                     "Uses": uses, "GPUs": gpus, "Managers": managers, "MaxTasks": max_tasks, "MaxMemory": max_memory_bytes,
                 }))
@@ -95,6 +100,18 @@ pub(super) async fn run(
         }
         UserCommand::Rm { names } => context.each(&names, |name| remove(client, name)).await,
     }
+}
+
+fn print_token(answer: v1::AddUserResponse, context: &mut Context<'_>) -> Result {
+    print_notices(&answer.notices, context)?;
+    let user = answer.user.unwrap_or_default();
+    let end = expiry(&user);
+    if user.state == "key" {
+        writeln!(context.err, "The key for WEFT_KEY, valid until {end}:")?;
+        return context.line(&answer.token);
+    }
+    writeln!(context.err, "The user runs this once, until {end}:")?;
+    context.line(&format!("weft context join prod '{}'", answer.token))
 }
 
 async fn remove(client: &Client, name: &str) -> Result<String> {
@@ -146,5 +163,6 @@ fn row(user: v1::User) -> Row {
         ("Rights", Vec::from_iter(rights).join("; ")),
         ("State", user.state),
         ("Expires", expires),
+        ("Validity", user.validity),
     ])
 }

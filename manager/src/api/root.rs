@@ -9,7 +9,7 @@ use weft_model::{
     spec::{Field, Invalid},
 };
 use weft_proto::{
-    convert::{node::state as node_state, status::invalid, value::span},
+    convert::{node::state as node_state, status::invalid, team, value::span},
     v1::{RootRotation, RootRotationNode, RotateRootRequest, RotateRootResponse},
 };
 
@@ -103,6 +103,7 @@ pub(super) fn progress(state: &State) -> Option<RootRotation> {
             without_trust: Vec::new(),
             clients,
             keep_clients: rotation.keep_clients,
+            ending: state.ending_credentials(state.now()).iter().map(team::credential).collect(),
         });
     }
     if cluster.former_roots.is_empty() {

@@ -4,12 +4,13 @@ use std::{sync::Arc, time::Duration};
 
 use sha2::{Digest as _, Sha256};
 use tonic::{Code, Request, Response, Status};
-use weft_identity::{JoinToken, ca_digest, seal::keyed_digest};
+use weft_identity::{JoinToken, ca_digest};
 use weft_manager_controller::ids::IdSource;
 use weft_model::{
-    Command, State,
+    Command, State, Time,
+    credential::{Kind, Validity},
     spec::{Field, Invalid, check_name},
-    team::{User, UserToken},
+    team::{User, UserLogin, UserToken},
 };
 use weft_proto::{
     convert::{
@@ -43,53 +44,61 @@ const NAME_MAX: usize = 32;
 impl UserService for Api {
     async fn add(&self, request: Request<v1::AddUserRequest>) -> Answer<v1::AddUserResponse> {
         let (manager, request) = (self.manager()?, request.into_inner());
-        let ttl = checked_ttl(&request).map_err(|error| invalid(&error))?;
+        check_user_name(&request.name).map_err(|error| invalid(&error))?;
+        let ttl =
+            checked_ttl(request.ttl.as_ref(), request.key).map_err(|error| invalid(&error))?;
         let grant = team::grant_of(request.grant.clone().unwrap_or_default())
             .map_err(|error| invalid(&error))?;
         let choice = |state: &State, ids: &mut dyn IdSource| {
-            let (name, created) = (request.name.clone(), manager.core.clock.now());
-            let id = format!(
-                "{name}.{}",
-                String::from_iter(ids.bytes()[..12].iter().map(|byte| format!("{byte:02x}")))
-            );
-            let token = UserToken {
-                digest: Sha256::digest(proof(state, &id)?.secret).into(),
-                expires: created + ttl,
-                is_key: request.key,
-            };
-            Ok(Command::PutUser {
-                user: Arc::new(User {
-                    id,
-                    name,
-                    created,
-                    grant: grant.clone(),
-                    token: Some(token),
-                }),
-            })
+            let created = manager.core.clock.now();
+            let name = request.name.clone();
+            let (id, token) = new_token(state, &name, created + ttl, request.key, ids)?;
+            let user =
+                User { id, name, created, grant: grant.clone(), token: Some(token), login: None };
+            Ok(Command::PutUser { user: Arc::new(user) })
         };
         let (name, state) = manager.decide(named(&request)?, choice).await?;
-        let user = state.user(&name).map_err(|error| refused(&error))?;
-        let managers =
-            Vec::from_iter(state.manager_nodes().map(|it| it.description.address.to_string()));
-        let has_no_place = managers.len() == state.nodes().count()
-            && grant.is_some_and(|it| !it.managers && !it.deploy.is_empty());
-        let notice = || {
-            format!(
-                "all nodes are managers, where the tasks of {name} may not run; to allow it: weft user update {name} --managers"
-            )
-        };
-        let token =
-            weft_identity::UserToken { proof: proof(&state, &user.id)?, managers }.to_string();
-        Ok(Response::new(v1::AddUserResponse {
-            user: Some(team::user(user)),
-            token,
-            notices: Vec::from_iter(has_no_place.then(notice)),
-        }))
+        with_token(&state, &name).map(Response::new)
     }
 
-    async fn list(&self, _: Request<v1::ListUsersRequest>) -> Answer<v1::ListUsersResponse> {
-        let users = self.manager()?.current().await?.users().map(|it| team::user(it)).collect();
+    async fn renew(&self, request: Request<v1::RenewUserRequest>) -> Answer<v1::AddUserResponse> {
+        let manager = self.manager()?;
+        let request = request.into_inner();
+        let choice = |state: &State, ids: &mut dyn IdSource| {
+            let user = state.user(&request.name).map_err(|error| refused(&error))?;
+            let is_key = user.token.as_ref().is_some_and(|token| token.is_key);
+            let ttl = checked_ttl(request.ttl.as_ref(), is_key).map_err(|error| invalid(&error))?;
+            // The certificates of the user name its former ID, and so end too.
+            let (id, token) =
+                new_token(state, &user.name, manager.core.clock.now() + ttl, is_key, ids)?;
+            let renewed = User { id, token: Some(token), login: None, ..User::clone(user) };
+            let removal = Command::RemoveUser { name: user.name.clone() };
+            Ok((vec![removal, Command::PutUser { user: Arc::new(renewed) }], ()))
+        };
+        manager.decide_all(named(&request)?, choice).await?;
+        with_token(&manager.view(), &request.name).map(Response::new)
+    }
+
+    async fn list(&self, request: Request<v1::ListUsersRequest>) -> Answer<v1::ListUsersResponse> {
+        let manager = self.manager()?;
+        let state = manager.current().await?;
+        let to_wire = |user: &Arc<User>| team::user(&state, user, manager.core.clock.now());
+        let users = match caller_of(&request)? {
+            Caller::User(user) if user.grant.is_some() => vec![to_wire(user)],
+            _ => state.users().map(to_wire).collect(),
+        };
         Ok(Response::new(v1::ListUsersResponse { users }))
+    }
+
+    async fn list_credentials(
+        &self,
+        _: Request<v1::ListCredentialsRequest>,
+    ) -> Answer<v1::ListCredentialsResponse> {
+        let manager = self.manager()?;
+        let all = manager.current().await?.credentials(manager.core.clock.now());
+        Ok(Response::new(v1::ListCredentialsResponse {
+            credentials: all.iter().map(team::credential).collect(),
+        }))
     }
 
     async fn update(
@@ -128,7 +137,7 @@ impl UserService for Api {
             hinted(
                 Code::Unauthenticated,
                 "the token has expired, was used already, or its user was removed",
-                Some("ask an administrator for a new one"),
+                Some("ask an administrator for a new one: weft user renew NAME"),
             )
         };
         let digest = request
@@ -157,6 +166,7 @@ impl UserService for Api {
             Caller::User(user) if request.token.is_empty() => user,
             _ => holder(&state).or(repeated).ok_or_else(unknown)?,
         };
+        check_root(&state, &user, now)?;
         let ttl = match &user.token {
             Some(token) if token.expires <= now => return Err(unknown()),
             Some(token) if token.is_key => {
@@ -178,14 +188,18 @@ impl UserService for Api {
         let issued = authority
             .sign_csr(&request.csr, &subject, ttl, system_time(now))
             .map_err(|error| not_signed(&error))?;
-        if user.token.as_ref().is_some_and(|it| !it.is_key) {
+        let cluster = cluster(&state)?;
+        let has_rotated = cluster.root_rotation.is_some() || !cluster.former_roots.is_empty();
+        // The record alone is no reason to close the way back to 0.4.0.
+        let is_recorded =
+            state.level() >= UserLogin::LEVEL || has_rotated && state.supports(UserLogin::LEVEL);
+        if user.token.as_ref().map_or(is_recorded, |token| !token.is_key) {
             let used = |state: &State, _: &mut dyn IdSource| {
-                Ok(Command::PutUser {
-                    user: Arc::new(User {
-                        token: None,
-                        ..User::clone(&*holder(state).ok_or_else(unknown)?)
-                    }),
-                })
+                let present =
+                    state.users().find(|other| other.id == user.id && other.token == user.token);
+                let login = is_recorded.then(|| cluster.user_login(now + ttl));
+                let next = User { token: None, login, ..User::clone(present.ok_or_else(unknown)?) };
+                Ok(Command::PutUser { user: Arc::new(next) })
             };
             manager
                 .acting_for(Some(Arc::new(Actor { name: user.name.clone(), grant: None })))
@@ -199,17 +213,68 @@ impl UserService for Api {
     }
 }
 
-fn checked_ttl(request: &v1::AddUserRequest) -> Result<Duration, Invalid> {
-    check_name(Field::TeamName, &request.name)?;
-    if request.name.len() > NAME_MAX || request.name.eq_ignore_ascii_case("root") {
+/// Refuses a credential of a replaced root. Whoever has stolen that root must not trade one for a
+/// certificate that outlasts the rotation, either.
+fn check_root(state: &State, user: &User, now: Time) -> Result<(), Status> {
+    let credential = state.credential_of(user, now);
+    let is_planned = cluster(state)?.root_rotation.as_ref().is_some_and(|next| next.keep_clients);
+    let would_outlast =
+        credential.validity == Validity::Ending && credential.kind != Kind::Key && !is_planned;
+    if credential.validity != Validity::Rotated && !would_outlast {
+        return Ok(());
+    }
+    tracing::info!(user = user.name, "refused a credential of a replaced root");
+    let message =
+        format!("the {} has ended with a rotation of the root certificate", credential.kind.word());
+    let hint = format!("ask an administrator for a new one: {}", credential.renewal());
+    Err(hinted(Code::Unauthenticated, message, Some(&hint)))
+}
+
+/// Returns a new ID for a user, and the token for it.
+fn new_token(
+    state: &State,
+    name: &str,
+    expires: Time,
+    is_key: bool,
+    ids: &mut dyn IdSource,
+) -> Result<(String, UserToken), Status> {
+    let digits = String::from_iter(ids.bytes()[..12].iter().map(|byte| format!("{byte:02x}")));
+    let id = format!("{name}.{digits}");
+    let digest = Sha256::digest(proof(state, &id)?.secret).into();
+    Ok((id, UserToken { digest, expires, is_key }))
+}
+
+fn with_token(state: &State, name: &str) -> Result<v1::AddUserResponse, Status> {
+    let user = state.user(name).map_err(|error| refused(&error))?;
+    let managers =
+        Vec::from_iter(state.manager_nodes().map(|node| node.description.address.to_string()));
+    let mut notices = Vec::new();
+    if managers.len() == state.nodes().count()
+        && user.grant.as_ref().is_some_and(|grant| !grant.managers && !grant.deploy.is_empty())
+    {
+        notices.push(format!("all nodes are managers, where the tasks of {name} may not run; to allow it: weft user update {name} --managers"));
+    }
+    let token = weft_identity::UserToken { proof: proof(state, &user.id)?, managers }.to_string();
+    Ok(v1::AddUserResponse { user: Some(team::user(state, user, state.now())), token, notices })
+}
+
+fn check_user_name(name: &str) -> Result<(), Invalid> {
+    check_name(Field::TeamName, name)?;
+    if name.len() > NAME_MAX || name.eq_ignore_ascii_case("root") {
         return Err(Invalid::new(
             Field::TeamName,
-            &request.name,
+            name,
             format!("has at most {NAME_MAX} characters, and is not root"),
         ));
     }
-    let ttl =
-        span(Field::Ttl, request.ttl.as_ref())?.unwrap_or(if request.key { LONG } else { DAY });
+    Ok(())
+}
+
+fn checked_ttl(
+    given: Option<&weft_proto::well_known::Duration>,
+    is_key: bool,
+) -> Result<Duration, Invalid> {
+    let ttl = span(Field::Ttl, given)?.unwrap_or(if is_key { LONG } else { DAY });
     if ttl.is_zero() || ttl > TTL_MAX {
         return Err(Invalid::new(
             Field::Ttl,
@@ -220,11 +285,9 @@ fn checked_ttl(request: &v1::AddUserRequest) -> Result<Duration, Invalid> {
     Ok(ttl)
 }
 
-/// The secret is derived, so that a repeated request gets the same one.
 fn proof(state: &State, id: &str) -> Result<JoinToken, Status> {
-    let whole = keyed_digest(cluster(state)?.root_key.as_bytes(), format!("user {id}").as_bytes());
     Ok(JoinToken {
         ca_digest: ca_digest(authority(state)?.root_pem()),
-        secret: std::array::from_fn(|at| whole[at]),
+        secret: cluster(state)?.user_secret(id),
     })
 }

@@ -7,6 +7,7 @@ use tonic::{Code, Status};
 use weft_identity::{ConnectionInfo, Peer, UnixConnected};
 use weft_model::{
     NodeId, State, Time,
+    credential::Validity,
     object::ClientCertificate,
     spec::Role,
     team::{Grant, User},
@@ -105,7 +106,7 @@ pub enum Denied {
     NoCertificate,
     #[error("the certificate belongs to another cluster")]
     OtherCluster,
-    #[error("the user of this certificate was removed")]
+    #[error("the user of this certificate was removed or renewed")]
     NoUser,
     #[error("a {caller} may not call {method} over the network")]
     OnlyLocal { caller: &'static str, method: &'static str },
@@ -255,12 +256,12 @@ pub(crate) fn judge(
         }
         // Without a state, the call is on its way to the leader, or a manager has judged it.
         if let Some(state) = state.filter(|_| holder == Holder::User) {
-            return state
-                .users()
-                .find(|it| it.id == *name)
-                .cloned()
-                .map(Caller::User)
-                .ok_or(Denied::NoUser);
+            let user = state.users().find(|user| user.id == *name).ok_or(Denied::NoUser)?;
+            // An old key gets certificates of the next root while a rotation is in progress.
+            if state.credential_of(user, state.now()).validity == Validity::Rotated {
+                return Err(Denied::FormerRoot { holder, name: user.name.clone() });
+            }
+            return Ok(Caller::User(Arc::clone(user)));
         }
         let noted = state.and_then(|state| state.client(serial));
         let is_recovered = state.is_some_and(|it| it.client(ClientCertificate::UNLISTED).is_some());
@@ -345,7 +346,7 @@ impl From<Denied> for Status {
         let hint = match &denied {
             Denied::NoCertificate => "use the unix socket, or weft cluster client-cert NAME",
             Denied::NoUser | Denied::FormerRoot { holder: Holder::User, .. } => {
-                "ask an administrator for a new invitation"
+                "ask an administrator for a new invitation: weft user renew NAME"
             }
             Denied::OnlyLocal { .. } => "run the command on that host, or connect with ssh://",
             Denied::NotAllowed { caller: "user" | "read-only client", .. } => {

@@ -35,6 +35,7 @@ requests!(
     AddUserRequest,
     RemoveAlertRequest,
     RemoveUserRequest,
+    RenewUserRequest,
     UpdateUserRequest,
     UserLoginRequest,
     AddDeviceRequest,

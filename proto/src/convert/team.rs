@@ -4,6 +4,8 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use prost_reflect::DynamicMessage;
 use weft_model::{
+    State, Time,
+    credential::Credential,
     spec::{
         Field, Invalid, check_name,
         rules::{Rule, RulePeer, RulePorts},
@@ -21,7 +23,19 @@ const MEMORY: u64 = 2 << 30;
 #[derive(Clone, Copy)]
 pub struct Limited;
 
-pub fn user(user: &User) -> v1::User {
+pub fn credential(credential: &Credential) -> v1::Credential {
+    v1::Credential {
+        kind: credential.kind.word().to_owned(),
+        holder: credential.holder.clone(),
+        expires_at: credential.expires.map(timestamp),
+        validity: credential.validity.word().to_owned(),
+        renewal: credential.renewal(),
+        revocation: credential.revocation(),
+    }
+}
+
+pub fn user(state: &State, user: &User, now: Time) -> v1::User {
+    let credential = state.credential_of(user, now);
     let list = |set: &BTreeSet<String>| set.iter().cloned().collect();
     let grant = user.grant.as_deref().map(
         |Grant {
@@ -58,7 +72,8 @@ pub fn user(user: &User) -> v1::User {
             .as_ref()
             .map_or("joined", |it| if it.is_key { "key" } else { "invited" })
             .to_owned(),
-        expires_at: user.token.as_ref().map(|it| timestamp(it.expires)),
+        expires_at: credential.expires.map(timestamp),
+        validity: credential.validity.word().to_owned(),
     }
 }
 

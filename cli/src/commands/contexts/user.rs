@@ -67,9 +67,14 @@ pub(super) fn forget(context: &str) {
 pub async fn renew(client: &Client, connection: &Connection) -> Option<()> {
     let own = connection.tls_cert.as_ref().filter(|_| connection.tls_cert == connection.tls_key)?;
     let present = weft_client::identity(connection).ok()?;
-    (present.subject().role == Role::User
-        && present.subject().not_before + RENEW_AFTER < SystemTime::now())
-    .then_some(())?;
+    if present.subject().role != Role::User {
+        return None;
+    }
+    let info = client.cluster().info(weft_proto::v1::InfoRequest {}).await.ok()?.into_inner();
+    let is_awaited = !info.next_root.is_empty() && info.next_root != present.certificate_root();
+    if !is_awaited && SystemTime::now() < present.subject().not_before + RENEW_AFTER {
+        return None;
+    }
     save(
         &login::certify(client, "login", String::new(), false).await.ok()?,
         connection.tls_ca.as_ref()?,

@@ -195,7 +195,10 @@ fn listed(word: &str, state: &State) -> BTreeMap<String, Object> {
             .into_iter()
             .filter_map(|it| Some((it.spec.as_ref()?.name.clone(), Object::Route(it))))
             .collect(),
-        "user" => state.users().map(|it| (it.name.clone(), Object::User(team::user(it)))).collect(),
+        "user" => state
+            .users()
+            .map(|it| (it.name.clone(), Object::User(team::user(state, it, state.now()))))
+            .collect(),
         "alert" => {
             state.alerts().map(|it| (it.name.clone(), Object::Alert(alerts::to_wire(it)))).collect()
         }
