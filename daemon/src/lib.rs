@@ -121,7 +121,7 @@ pub async fn run(args: DaemonArgs) -> Result<(), Failure> {
     Platform::read().log();
     let _only = lock::take(&settings.state_dir).await?;
     let origin = origin::Origin::find(&settings.state_dir, &settings.run_dir);
-    weft_proto::compatibility::set_host(settings.asks_for_0_2.unwrap_or(origin.host));
+    weft_proto::compatibility::set_host(settings.asks_for_0_2().unwrap_or(origin.host));
     let metrics = Server::bind("metrics", "--metrics-addr", settings.metrics).await?;
     let web = Server::bind("the web page", "--web-addr", settings.web).await?;
     let docker = docker_api::Sockets::bind(&settings).map_err(Failure::of_settings)?;

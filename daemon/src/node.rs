@@ -231,7 +231,8 @@ impl Node {
             stopped: false,
             was_open: closure.was_open,
             broken_paths: self.worker.dataplane_status().borrow().steering.reports.clone(),
-            asks_for_0_2: self.settings.asks_for_0_2,
+            asks_for_0_2: self.settings.asks_for_0_2(),
+            compatibility: self.settings.compatibility,
             from_0_2: (crate::origin::Origin::read(&self.settings.state_dir)
                 .and_then(|it| it.cluster))
             .zip(identity)

@@ -14,18 +14,25 @@ use std::{
 };
 
 use anyhow::Context as _;
-use tracing_subscriber::EnvFilter;
-use weft_model::WireguardBackend;
-use weft_proto::compatibility::{Former, host_keeps};
-
-use weft_docker_types::values;
-
-use crate::args::{DaemonArgs, DockerApi, LogFormat, NetworkDefaults, WireguardKind};
-
 use file::{File, load, parse, place, read};
 use network::{network, parsed};
-use weft_worker::network::defaults::{DEFAULT_BRIDGE, Defaults};
-use weft_worker::{images, local::AddressPool, network::tunnel::WireguardConfig};
+use tracing_subscriber::EnvFilter;
+use weft_docker_types::values;
+use weft_model::{
+    WireguardBackend,
+    schema::{self, Level},
+};
+use weft_proto::compatibility::{Former, host_keeps};
+use weft_worker::{
+    images,
+    local::AddressPool,
+    network::{
+        defaults::{DEFAULT_BRIDGE, Defaults},
+        tunnel::WireguardConfig,
+    },
+};
+
+use crate::args::{DaemonArgs, DockerApi, LogFormat, NetworkDefaults, WireguardKind};
 
 /// Default directories.
 pub const STATE_DIR: &str = "/var/lib/weft";
@@ -63,8 +70,8 @@ pub struct Settings {
     pub registries: images::Settings,
     /// Use of the disk, in percent, above which unused images are removed.
     pub image_gc_threshold: u8,
-    /// Whether `compatibility` is "0.2", if it is given.
-    pub asks_for_0_2: Option<bool>,
+    /// Level of the release in `compatibility`, if it is given.
+    pub compatibility: Option<Level>,
     log_level: String,
     log_json: bool,
 }
@@ -126,11 +133,11 @@ impl Settings {
             }
             .checked()?,
             image_gc_threshold: gc_threshold(args.image_gc_threshold.or(file.image_gc_threshold))?,
-            asks_for_0_2: args
+            compatibility: args
                 .compatibility
                 .or(file.compatibility)
                 .as_deref()
-                .map(is_0_2)
+                .map(compatibility_level)
                 .transpose()?,
             log_level: args.log_level.or(file.log_level).unwrap_or_else(|| "info".to_owned()),
             log_json: match (args.log_format, file.log_format.as_deref()) {
@@ -208,14 +215,18 @@ impl Settings {
         let started = if self.log_json { log.json().try_init() } else { log.try_init() };
         started.map_err(|error| anyhow::anyhow!("cannot start the log: {error}"))
     }
+
+    pub fn asks_for_0_2(&self) -> Option<bool> {
+        self.compatibility.map(|level| level == 1)
+    }
 }
 
-fn is_0_2(release: &str) -> anyhow::Result<bool> {
-    match release.strip_suffix(".0").unwrap_or(release) {
-        "0.2" => Ok(true),
-        "0.3" | "0.4" => Ok(false),
-        _ => anyhow::bail!("compatibility {release:?}: must be \"0.2\", \"0.3\" or \"0.4\""),
-    }
+fn compatibility_level(release: &str) -> anyhow::Result<Level> {
+    let whole = format!("{}.0", release.strip_suffix(".0").unwrap_or(release));
+    let level = (1..=schema::LEVEL).find(|level| schema::release(*level) == whole);
+    level.ok_or_else(|| {
+        anyhow::anyhow!("compatibility {release:?}: must be \"0.2\", \"0.3\", \"0.4\" or \"0.5\"")
+    })
 }
 
 fn gc_threshold(given: Option<u8>) -> anyhow::Result<u8> {

@@ -24,6 +24,8 @@ pub struct DnsClient {
     pub search: Vec<String>,
     /// The client's stack, whose names ([`crate::in_stack`]) hide all others.
     pub stack: Option<String>,
+    /// ID of the client's service. It takes the place of the stack for host names that only its tasks know.
+    pub service: Option<String>,
     /// Names, in lower case, that also lead it to [starting](crate::NetworkNames::starting) members,
     /// and names of ports that lead it to all their tasks.
     pub peers: BTreeSet<String>,

@@ -7,15 +7,19 @@
 
 mod srv;
 
-use std::borrow::Cow;
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::{
+    borrow::Cow,
+    net::{Ipv4Addr, Ipv6Addr},
+};
 
 pub use self::srv::{Target, Targets};
-use crate::codec::{CLASS_IN, rtype};
-use crate::dns_client::{DnsClient, Outside};
-use crate::ports;
-use crate::reverse::{self, Reverse};
-use crate::zone::{Addresses, Network, Synced, Zones, host_key, in_stack};
+use crate::{
+    codec::{CLASS_IN, rtype},
+    dns_client::{DnsClient, Outside},
+    ports,
+    reverse::{self, Reverse},
+    zone::{Addresses, LAST_RESORT, Network, Synced, Zones, host_key, in_stack},
+};
 
 /// The first label of the names that list every task of a service.
 const TASKS: &str = "tasks";
@@ -164,11 +168,16 @@ impl<'z> View<'z> {
         if !is_label(name) || name == "localhost" || self.is_network(name) {
             return None;
         }
+        let stack = self.dns_client.stack.as_deref();
         let pick = |_: Place<'z, '_>, it: &'z Addresses| records(&it.v4, &it.v6, rtype);
-        let found = [self.dns_client.stack.as_deref(), None].into_iter().find_map(|stack| {
-            let key = host_key(stack, name);
-            self.first(self.networks().map(|network| (network, key.as_str())), None, &pick)
-        })?;
+        let found = [self.dns_client.service.as_deref(), stack]
+            .into_iter()
+            .filter(Option::is_some)
+            .chain([None])
+            .find_map(|stack| {
+                let key = host_key(stack, name);
+                self.first(self.networks().map(|network| (network, key.as_str())), None, &pick)
+            })?;
         Some(found.unwrap_or(Finding::Exists))
     }
 
@@ -187,7 +196,8 @@ impl<'z> View<'z> {
             .or_else(|| self.is_of_stack(service_of(name)).then_some(Some(Finding::Missing)))
             .or_else(|| self.first(whole(), None, pick))
             .or_else(|| stack.and_then(|_| self.first(self.qualified(name), stack, pick)))
-            .or_else(|| self.first(self.qualified(name), None, pick))?;
+            .or_else(|| self.first(self.qualified(name), None, pick))
+            .or_else(|| self.first(whole().chain(self.qualified(name)), Some(LAST_RESORT), pick))?;
         Some(found.unwrap_or_else(|| otherwise.clone()))
     }
 
@@ -231,7 +241,10 @@ impl<'z> View<'z> {
     fn is_service(&self, name: &str) -> bool {
         let mut places = self.networks().map(|network| (network, name)).chain(self.qualified(name));
         self.is_of_stack(service_of(name))
-            || places.any(|(network, name)| network.has_service(service_of(name)))
+            || places.any(|(network, name)| {
+                network.has_service(service_of(name))
+                    || network.has_service(&in_stack(LAST_RESORT, service_of(name)))
+            })
     }
 
     /// Handles a name that is not on any of the client's networks.

@@ -44,6 +44,9 @@ pub fn in_stack(stack: &str, name: &str) -> String {
     format!("{stack} {name}").to_ascii_lowercase()
 }
 
+/// Takes the place of the stack in the keys of aliases that every other holder of the name precedes.
+pub const LAST_RESORT: &str = "~";
+
 /// Returns the key of a container's host name, for the members of a stack or for all clients.
 pub fn host_key(stack: Option<&str>, name: &str) -> String {
     in_stack(stack.unwrap_or_default(), &format!("host {name}"))

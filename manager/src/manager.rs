@@ -12,6 +12,8 @@ use std::{
 };
 
 use arc_swap::ArcSwapOption;
+pub use founding::new_cluster;
+use sha2::{Digest as _, Sha256};
 use tokio::{sync::mpsc, task::JoinSet};
 use tonic::Status;
 use weft_manager_controller::ids::IdSource;
@@ -21,19 +23,16 @@ use weft_model::{
 };
 use weft_proto::vital;
 
-use crate::shared::Actor;
 use crate::{
     config::ManagerConfig,
     dispatcher::{FromWorker, SessionEnd, ToWorker},
     leader, recovery,
-    shared::{Channels, Core, RaftTransport},
+    shared::{Actor, Channels, Core, RaftTransport},
     store::{
         Backend, FatalError, Incarnation, Leadership, MemberError, OpenError, ProposeError,
         RecoverError, Refusal, Store, StoreConfig, Transport, next_group,
     },
 };
-
-pub use founding::new_cluster;
 
 /// Slot with the current manager; empty if this node is not a manager.
 pub type ManagerSlot = Arc<ArcSwapOption<Manager>>;
@@ -226,6 +225,20 @@ impl Manager {
 
     pub(crate) fn acting_for(&self, actor: Option<Arc<Actor>>) -> Self {
         Self { actor, ..self.clone() }
+    }
+
+    /// Adds the images with these configurations to the grant of a user, for one request.
+    pub(crate) fn having_images(&self, configs: &[Vec<u8>]) -> Self {
+        self.acting_for(self.actor.as_ref().map(|actor| {
+            let mut actor = Actor::clone(actor);
+            if let Some(grant) = &mut actor.grant {
+                Arc::make_mut(grant).images = configs
+                    .iter()
+                    .map(|config| format!("sha256:{:x}", Sha256::digest(config)))
+                    .collect();
+            }
+            Arc::new(actor)
+        }))
     }
 
     pub(crate) fn grant(&self) -> Option<&Arc<weft_model::team::Grant>> {

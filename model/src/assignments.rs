@@ -315,6 +315,18 @@ pub struct ServiceNames {
     pub aliases: Vec<String>,
     /// Virtual addresses; empty in dnsrr mode.
     pub vips: Vec<IpAddr>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub audience: Audience,
+}
+
+/// The clients outside of a service's stack that find it by its aliases.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Audience {
+    #[default]
+    All,
+    /// Those that find nothing else under the name.
+    Last,
+    Nobody,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -356,6 +368,10 @@ pub struct EndpointItem {
     /// Host name that was set for the container. The dispatcher adds those from templates.
     #[serde(default, skip_serializing_if = "is_default")]
     pub hostname: String,
+    /// Whether that is the name of its node, which other services must still find in their LAN. The
+    /// dispatcher sets it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_node_name: bool,
     /// The rules of a task, if they are enforced.
     #[serde(default, skip_serializing_if = "is_default")]
     pub rules: Option<Arc<NetworkRules>>,
@@ -388,7 +404,16 @@ fn service_item(service: &Service, is_known: impl Fn(NetworkId) -> bool) -> (Key
     let known = service.spec.networks.iter().filter(|usage| is_known(usage.network));
     let networks = known.map(|usage| {
         let vips = service.vips.get(&usage.network).cloned().unwrap_or_default();
-        (usage.network, ServiceNames { aliases: usage.aliases.clone(), vips })
+        let container = &service.spec.container;
+        let is_foreign = container
+            .listed(crate::team::FOREIGN_NETWORKS)
+            .any(|id| id.parse().ok() == Some(usage.network));
+        let audience = match container.is_confined() {
+            true if is_foreign => Audience::Nobody,
+            true => Audience::Last,
+            false => Audience::All,
+        };
+        (usage.network, ServiceNames { aliases: usage.aliases.clone(), vips, audience })
     });
     let item = ServiceItem {
         name: service.spec.name.clone(),
@@ -572,6 +597,7 @@ impl State {
             site: service.and_then(|service| self.site(service, node)),
             other_subnets: Vec::new(),
             hostname: hostname.clone(),
+            has_node_name: false,
             rules: match attachment.holder {
                 Holder::Task(task) => self.rules_of(self.task(task)?),
                 Holder::External(_) | Holder::Container(_) => None,

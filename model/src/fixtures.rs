@@ -18,6 +18,7 @@ pub fn cluster() -> Cluster {
         last_vni: None,
         root_rotation: None,
         former_roots: Vec::new(),
+        founded: crate::schema::LEVEL,
     }
 }
 
@@ -49,6 +50,7 @@ pub fn description(number: u8) -> NodeDescription {
         no_vxlan: false,
         disk_full: false,
         asks_for_0_2: None,
+        compatibility: None,
         from_0_2: false,
         was_open: false,
         second_address: None,

@@ -102,6 +102,10 @@ const ADVISORY: &[(&str, &str)] = &[
     ("EndpointItem", "hostname"),
     ("ServiceItem", "stack"),
     ("ServiceItem", "ports"),
+    ("ServiceNames", "audience"),
+    ("EndpointItem", "has_node_name"),
+    // In the log, but only a default depends on it.
+    ("Cluster", "founded"),
 ];
 
 type Schema = BTreeMap<&'static str, BTreeSet<(&'static str, &'static str)>>;

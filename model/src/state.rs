@@ -21,10 +21,12 @@ mod indexed;
 mod ingress;
 mod journal;
 mod level;
+mod limits;
 mod local;
 mod lookup;
 mod network;
 mod node;
+mod owners;
 mod permit;
 mod plugin;
 mod point_to_point;
@@ -151,6 +153,9 @@ pub struct State {
     /// In a draft for a user: the grant that each command must stay within.
     #[serde(skip)]
     grant: Transient<Option<Arc<Grant>>>,
+    /// The grants of all users, in a view that lacks the users.
+    #[serde(skip)]
+    hidden_grants: Transient<Vec<Arc<Grant>>>,
 }
 
 impl State {

@@ -16,6 +16,14 @@ use crate::{
 pub const LEVEL: Level = 3;
 /// Label of a container that a user with limited rights has deployed.
 pub const CONFINED: &str = "weft.confined";
+/// Label of such a container, with the TCP ports at which it may connect to nodes.
+pub const NODE_PORTS: &str = "weft.confined.ports";
+/// Label of such a container, with the IDs of the networks on which only its stack knows its aliases.
+pub const FOREIGN_NETWORKS: &str = "weft.confined.networks";
+/// Label of its mount of a volume that an administrator has given to it.
+pub const GRANTED: &str = "weft.confined.granted";
+/// Level that knows these three labels, and [`crate::spec::ServiceSpec::rivals`].
+pub const OWNERS_LEVEL: Level = 4;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct User {
@@ -61,7 +69,7 @@ pub struct Grant {
     /// Hosts of routes; `*.` stands for one or more labels.
     pub routes: BTreeSet<String>,
     pub ports: BTreeSet<u16>,
-    /// Networks, secrets and configs of others, as `KIND/NAME`.
+    /// Networks, secrets, configs and volumes of others, and ports of nodes, as `KIND/NAME`.
     pub uses: BTreeSet<String>,
     pub gpus: bool,
     /// Whether tasks may run on managers.
@@ -70,6 +78,10 @@ pub struct Grant {
     pub max_tasks: u32,
     /// Bytes of a task.
     pub max_memory: u64,
+    /// IDs of the images whose configuration came with the present request. It names all layers, and
+    /// so gives what the image would.
+    #[serde(skip)]
+    pub images: BTreeSet<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,6 +89,16 @@ pub enum Right {
     Read,
     Deploy,
     Exec,
+}
+
+impl Right {
+    pub fn flag(self) -> &'static str {
+        match self {
+            Self::Read => "--read",
+            Self::Deploy => "--deploy",
+            Self::Exec => "--exec",
+        }
+    }
 }
 
 impl Grant {

@@ -38,7 +38,7 @@ pub struct Overview {
 
 #[derive(Clone, Debug, Serialize)]
 pub struct Trouble {
-    /// `node`, `service`, `route`, `path`, `alert` or `rollback`.
+    /// `node`, `service`, `hazard`, `route`, `path`, `alert` or `rollback`.
     pub kind: &'static str,
     pub name: String,
     #[serde(flatten)]
@@ -158,6 +158,13 @@ impl Sampler {
         overview.nodes.iter().for_each(|it| add("node", &it.name, it.problem.clone()));
         for (it, service) in overview.services.iter().zip(&all.services) {
             add("service", &it.name, it.problem.clone());
+            for hazard in &service.hazards {
+                add(
+                    "hazard",
+                    &it.name,
+                    Some(Problem { text: hazard.reason.clone(), hint: hazard.hint.clone() }),
+                );
+            }
             let text = condition::recent_rollback(service, Timestamp::now())
                 .map(|status| format!("service {}: {}", it.name, condition::update_text(status)));
             add(

@@ -75,7 +75,7 @@ pub struct GrantArgs {
     /// Allow to publish a port
     #[arg(long, value_delimiter = ',')]
     pub port: Vec<u16>,
-    /// Allow to use a network, secret or config of others
+    /// Allow to use a network, secret, config or volume of others, or to connect to nodes at host/PORT
     #[arg(long = "use", value_name = "KIND/NAME", value_delimiter = ',')]
     pub uses: Vec<String>,
     /// Allow GPUs

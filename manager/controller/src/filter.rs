@@ -278,6 +278,9 @@ pub(crate) fn hint(reasons: &Reasons, overlaps: bool) -> &'static str {
         }
         Some(FilterReason::OutOfTouch) => "weft node ls: start the daemon on nodes that are down",
         Some(FilterReason::Unavailable(_)) => "weft node update --availability active NODE",
+        Some(FilterReason::Constraint(text)) if text.replace(' ', "") == "node.role==worker" => {
+            "add a worker; or for a user's service: weft user update NAME --managers, and deploy again"
+        }
         Some(FilterReason::Constraint(_)) => "weft node update --label-add KEY=VALUE NODE",
         Some(FilterReason::Affinity(conflict)) => conflict.hint(),
         Some(FilterReason::Platform) => "use an image for the architecture of the nodes",

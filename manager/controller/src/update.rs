@@ -1,5 +1,7 @@
 //! Status of a rolling update: pauses it or rolls it back after failures, and completes it.
 
+use std::sync::Arc;
+
 use weft_model::{
     Command, Service, State, Task, Time,
     command::UpdateKind,
@@ -86,7 +88,8 @@ fn roll_back(draft: &mut Draft, service: &Service, cause: &str) -> bool {
     let former = service.previous.clone().filter(|previous| {
         service.release_on_trial().is_some() && !previous.makes_same_tasks(&service.spec)
     });
-    if let Some(spec) = former
+    if let Some(mut spec) = former
+        && crate::volumes::writers::claim_again(draft.state(), Arc::make_mut(&mut spec)).is_ok()
         && let Ok(vips) = draft.state().choose_vips(&spec, &service.vips)
     {
         let (expect, kind) = (Some(service.meta.version), UpdateKind::Rollback);

@@ -21,7 +21,7 @@ pub(super) fn of(
     before: &Service,
     update: Command,
 ) -> Result<v1::PlanUpdateResponse, Status> {
-    let next = applied(state, update)?;
+    let next = applied(state, update)?.without_grant();
     let after = resolve::service(&next, &before.id.to_string())?;
     let cost = forecast::of(&next, &after, &mut SeededIds::new(rand::random()));
     let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);

@@ -178,7 +178,7 @@ fn update(
         update_mask: Some(FieldMask { paths: vec!["routes".to_owned()] }),
         ..Default::default()
     };
-    services::requested_update(state, service, &request)
+    services::requested_update(state, service, &request, services::Source::Command)
 }
 
 /// Returns the notice for a cluster's first route about firewalls that Weft does not open. The leader's

@@ -10,7 +10,7 @@ use weft_manager_controller::{
     hold,
     ids::{IdSource, SeededIds},
     ingress, templates,
-    volumes::notices,
+    volumes::{notices, writers},
 };
 use weft_model::{
     Command, Service, ServiceId, State, Task,
@@ -49,7 +49,7 @@ impl ServiceService for Api {
         let name = named(request.get_ref())?;
         let wire = request.into_inner().spec.unwrap_or_default();
         let choice = |state: &State, ids: &mut dyn IdSource| {
-            let command = create(state, &wire, ids)?;
+            let command = create(state, &wire, Source::Command, ids)?;
             route_certificates::check_command(state, &command, manager.core.clock.now())?;
             Ok(command)
         };
@@ -85,7 +85,7 @@ impl ServiceService for Api {
         let name = named(&request)?;
         let choice = |state: &State, _: &mut dyn IdSource| {
             let service = resolve::service(state, &request.service)?;
-            let command = requested_update(state, &service, &request)?;
+            let command = requested_update(state, &service, &request, Source::Command)?;
             route_certificates::check_command(state, &command, manager.core.clock.now())?;
             if request.refuse_if_stuck {
                 plan::refuse_if_stuck(&plan::applied(state, command.clone())?, &service)?;
@@ -120,7 +120,7 @@ impl ServiceService for Api {
     ) -> Answer<v1::PlanUpdateResponse> {
         let state = self.manager()?.current().await?;
         let service = resolve::service(&state, &request.get_ref().service)?;
-        let command = requested_update(&state, &service, request.get_ref())?;
+        let command = requested_update(&state, &service, request.get_ref(), Source::Command)?;
         route_certificates::check_command(&state, &command, self.manager()?.core.clock.now())?;
         plan::of(&state, &service, command).map(Response::new)
     }
@@ -141,6 +141,7 @@ impl ServiceService for Api {
             let version = Some(service.meta.version);
             let mut previous = previous.clone();
             state.confine(&mut previous);
+            writers::claim_again(state, &mut previous).map_err(|error| refused(&error))?;
             update(state, &service, previous, version, UpdateKind::Rollback)
         };
         let (id, state) = manager.decide(name, choice).await?;
@@ -190,12 +191,21 @@ impl ServiceService for Api {
     }
 }
 
+/// Where a spec comes from.
+#[derive(Clone, Copy)]
+pub(super) enum Source<'a> {
+    Command,
+    /// A file with the services of these names.
+    File(&'a BTreeSet<&'a String>),
+}
+
 pub(super) fn create(
     state: &State,
     wire: &v1::ServiceSpec,
+    source: Source<'_>,
     ids: &mut dyn IdSource,
 ) -> Result<Command, Status> {
-    let mut spec = parse_spec(state, wire)?;
+    let mut spec = parse_spec(state, wire, source)?;
     prepare_ports(state, &mut spec, &[])?;
     let spec = Arc::new(spec);
     let vips = state.choose_vips(&spec, &BTreeMap::new());
@@ -208,13 +218,14 @@ pub(super) fn requested_update(
     state: &State,
     service: &Service,
     request: &UpdateServiceRequest,
+    source: Source<'_>,
 ) -> Result<Command, Status> {
     if service.spec.container.one_off.is_some() {
         let (message, hint) = ("a one-off command cannot be changed", "end it, and run another");
         return Err(hinted(Code::FailedPrecondition, message, Some(hint)));
     }
     let wire = changes::service(&service.spec, request).map_err(|error| invalid(&error))?;
-    let mut spec = parse_spec(state, &wire)?;
+    let mut spec = parse_spec(state, &wire, source)?;
     if wire.registry_credentials.is_none() {
         spec.registry_auth.clone_from(&service.spec.registry_auth);
     }
@@ -270,6 +281,7 @@ fn resumes(state: &State, service: &Service, spec: &ServiceSpec) -> bool {
 pub(super) fn changed(state: &State, text: &str) -> Result<v1::Service, Status> {
     let service = resolve::service(state, text)?;
     let mut notices = notices::of_service(state, &service);
+    notices.extend(service.spec.new_limits(service.previous.as_deref()));
     notices.extend(weft_proto::convert::port::passed_firewalls(state, &service.spec.ports));
     notices.extend(weft_manager_controller::plain::notice(state, &service));
     notices.extend(weft_manager_controller::affinity::notices(state, &service));
@@ -278,7 +290,11 @@ pub(super) fn changed(state: &State, text: &str) -> Result<v1::Service, Status> 
 }
 
 /// Parses and validates a spec, with its networks looked up by name.
-fn parse_spec(state: &State, wire: &v1::ServiceSpec) -> Result<ServiceSpec, Status> {
+fn parse_spec(
+    state: &State,
+    wire: &v1::ServiceSpec,
+    source: Source<'_>,
+) -> Result<ServiceSpec, Status> {
     let spec = spec_of(wire, |text| {
         resolve::network(state, text).map(|network| network.id).map_err(SpecError::Name)
     });
@@ -287,6 +303,14 @@ fn parse_spec(state: &State, wire: &v1::ServiceSpec) -> Result<ServiceSpec, Stat
         SpecError::Name(status) => status,
     })?;
     spec.container.secrets = secrets::uses(state, wire)?;
+    let claimed = match source {
+        Source::Command => writers::claim_alone(state, &mut spec),
+        Source::File(all) => writers::claim(state, &mut spec, &|other| all.contains(&other.name)),
+    };
+    claimed.map_err(|error| refused(&error))?;
+    if let Source::File(_) = source {
+        state.keep_confined(&mut spec);
+    }
     state.confine(&mut spec);
     refuse_duplicate_networks(state, &spec).map_err(|error| invalid(&error))?;
     spec.check().and_then(|()| templates::check(&spec)).map_err(|error| invalid(&error))?;

@@ -33,7 +33,8 @@ impl StackService for Api {
         let networks: Vec<_> =
             request.networks.iter().map(|network| network.name.as_str()).collect();
         super::networks::refuse_local_names(&self.manager()?, &networks).await?;
-        let (manager, request) = (self.manager()?, Arc::new(request));
+        let manager = self.manager()?.having_images(&request.image_configs);
+        let request = Arc::new(request);
         let answer = if request.plan {
             decide(&manager, &request, &Allocated::trial()).await?
         } else {
@@ -52,7 +53,7 @@ impl StackService for Api {
         };
         let (state, mut changes) = answer.unwrap_or_default();
         if request.plan {
-            obstacles::add(state, &mut changes);
+            obstacles::add(state.without_grant(), &mut changes);
         }
         Ok(Response::new(v1::DeployStackResponse { changes }))
     }

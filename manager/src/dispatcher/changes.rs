@@ -170,6 +170,18 @@ impl Seen {
                         _ => templates::hostname_at(id, &self.state).unwrap_or_default(),
                     };
                 }
+                if let Item::Endpoint(new) = &mut item
+                    && let Some(node) =
+                        self.state.node(new.node).filter(|_| !new.hostname.is_empty())
+                    && node
+                        .description
+                        .hostname
+                        .split('.')
+                        .next()
+                        .is_some_and(|name| name.eq_ignore_ascii_case(&new.hostname))
+                {
+                    Arc::make_mut(new).has_node_name = true;
+                }
                 let same = old.filter(|old| old.item == item).cloned();
                 (key, same.unwrap_or_else(|| Arc::new(SharedItem::new(key, item))))
             });

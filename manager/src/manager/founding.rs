@@ -21,5 +21,6 @@ pub fn new_cluster(id: ClusterId, authority: &Authority, spec: ClusterSpec, now:
         last_vni: None,
         root_rotation: None,
         former_roots: Vec::new(),
+        founded: weft_model::schema::LEVEL,
     }
 }

@@ -8,10 +8,14 @@ use weft_model::{
     Command, Digest, Named, Proposal, State,
     team::{self, Grant, Note},
 };
-use weft_proto::convert::status::{hinted, refused};
+use weft_proto::convert::{
+    details,
+    status::{hinted, refused},
+};
 
 use super::named::digest;
 
+#[derive(Clone)]
 pub(crate) struct Actor {
     pub name: String,
     /// `None` for an administrator.
@@ -64,9 +68,28 @@ pub(super) fn choose_within(
         Ok::<_, Status>(proposal.commands)
     };
     let (whole, seen) = (on(state.under(grant)), on(state.seen_by(grant))?);
-    whole.ok().filter(|it| it.iter().map(discriminant).eq(seen.iter().map(discriminant))).ok_or_else(|| {
-        let message = "a name, port, route, image or other object of this change is in use outside of the user's stacks";
-        hinted(Code::PermissionDenied, message, Some("an administrator sees which, with --plan"))
+    let subject = match whole {
+        Ok(commands) if commands.iter().map(discriminant).eq(seen.iter().map(discriminant)) => {
+            return Ok(commands);
+        }
+        // The refusals of a grant name only what the user has sent.
+        Err(status) if status.code() == Code::PermissionDenied => return Err(status),
+        Err(status) => {
+            tracing::info!(
+                reason = status.message(),
+                "refused a user's change because of another stack"
+            );
+            details::subject_of(&status)
+        }
+        Ok(_) => None,
+    };
+    let message =
+        "a name, port, route or volume of this change is in use outside of the user's stacks";
+    let refusal =
+        hinted(Code::PermissionDenied, message, Some("an administrator sees which, with --plan"));
+    Err(match subject {
+        Some(subject) => details::with_subject(&refusal, subject),
+        None => refusal,
     })
 }
 

@@ -68,6 +68,12 @@ impl Core {
 /// Returns what a command changes or allocates, if `State::apply` detects all its other conflicts.
 fn resources(command: &Command) -> Option<BTreeSet<Resource>> {
     match command {
+        // Only the decision looks for other writers of a volume.
+        Command::CreateService { spec, .. } | Command::UpdateService { spec, .. }
+            if !spec.container.mounts.is_empty() =>
+        {
+            None
+        }
         Command::CreateService { id, vips, .. } | Command::UpdateService { id, vips, .. } => {
             let addresses = vips.values().flatten().copied().map(Resource::Address);
             Some(addresses.chain([Resource::Service(*id)]).collect())

@@ -182,4 +182,7 @@ pub struct Cluster {
     /// Replaced root certificates, the most recent last.
     #[serde(default, skip_serializing_if = "is_default")]
     pub former_roots: Vec<FormerRoot>,
+    /// Level of the release that has created the cluster; 0 for all before 0.5.0.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub founded: crate::schema::Level,
 }

@@ -134,6 +134,9 @@ pub struct NodeDescription {
     /// Whether the setting `compatibility` is "0.2", if it is given.
     #[serde(default, skip_serializing_if = "is_default")]
     pub asks_for_0_2: Option<bool>,
+    /// Level of the release in the setting `compatibility`, if it is given.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub compatibility: Option<crate::schema::Level>,
     /// Whether the node has seen this cluster come straight from 0.2.0.
     #[serde(default, skip_serializing_if = "is_default")]
     pub from_0_2: bool,

@@ -76,6 +76,9 @@ pub struct NodeVolumes {
     /// than any binding up to this generation.
     #[serde(default, skip_serializing_if = "is_default")]
     pub unknown_after: Option<u64>,
+    /// The stack for which each of the `filled` and `empty` volumes was created, or an empty text.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub owners: BTreeMap<String, String>,
 }
 
 impl NodeVolumes {

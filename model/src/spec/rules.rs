@@ -287,15 +287,27 @@ impl NetworkRules {
         }
     }
 
-    /// Closes the nodes and the guarded addresses, whatever the list says.
-    pub(crate) fn confine(&mut self) {
-        let everything = || ["0.0.0.0/0", "::/0"].into_iter().flat_map(Rule::egress).collect();
-        self.egress.get_or_insert_with(everything).retain_mut(|rule| {
+    /// Closes the guarded addresses and the nodes, whatever the list says, except at the granted `ports`.
+    pub(crate) fn confine(&mut self, ports: &[u16]) {
+        let everything =
+            || ["0.0.0.0/0", "::/0", NODES].into_iter().flat_map(Rule::egress).collect();
+        let egress = self.egress.get_or_insert_with(everything);
+        let is_listed = |port: &u16| {
+            egress.iter().any(|rule| {
+                rule.peer == RulePeer::Nodes && rule.ports.allow(Some((Protocol::Tcp, *port)))
+            })
+        };
+        let open = Vec::from_iter(ports.iter().copied().filter(is_listed));
+        egress.retain_mut(|rule| {
             if let RulePeer::Prefix(net) = rule.peer {
                 rule.peer = RulePeer::Outside(net);
             }
             rule.peer != RulePeer::Nodes
         });
+        egress.extend(open.into_iter().map(|port| Rule {
+            peer: RulePeer::Nodes,
+            ports: RulePorts::Range(Protocol::Tcp, port, port),
+        }));
     }
 
     /// `servers` are the container's own DNS servers, which the node asks on its behalf.

@@ -217,6 +217,9 @@ pub struct ServiceSpec {
     /// The container's hosts as a client of Docker's API wrote them, which is how it compares them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub host_lines: Vec<String>,
+    /// The services with which this one has a volume in common, but not on purpose. The managers set it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub rivals: std::collections::BTreeSet<String>,
     /// For a service of a stack: the fields that were changed since its last deployment, by their
     /// paths in the API, with the values that the deployment gave them.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -250,6 +253,7 @@ impl ServiceSpec {
             force_update: 0,
             unused_log: super::UnusedLog::default(),
             host_lines: Vec::new(),
+            rivals: Default::default(),
             deployed: BTreeMap::new(),
         }
     }
@@ -287,6 +291,7 @@ impl ServiceSpec {
             max_errors_ppm: _,
             unused_log: _,
             host_lines: _,
+            rivals: _,
             deployed: _,
         } = self;
         *container == other.container

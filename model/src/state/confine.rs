@@ -1,21 +1,18 @@
-//! The settings that are refused to users with a grant, and the limits added to their specs.
+//! The settings that are refused to users with a grant.
 //!
 //! The specs are taken apart without `..`, so that a new field does not compile until it is judged.
 
 use super::State;
 use crate::{
     spec::{
-        CgroupOptions, Constraint, ContainerSpec, Driver, Mount, Namespace, NetworkSpec,
-        OCI_LAYOUT, ServiceSpec,
+        CgroupOptions, ContainerSpec, Driver, Mount, Namespace, NetworkSpec, OCI_LAYOUT,
+        ServiceSpec,
     },
-    stack,
-    team::{CONFINED, Right},
+    team::{CONFINED, FOREIGN_NETWORKS, NODE_PORTS},
 };
 
-pub(super) const PIDS_MAX: u64 = 4_096;
 const DEFAULT_SHARES: u64 = 1_024;
 const FILES_MAX: i64 = 1 << 20;
-const ON_WORKERS: &str = "node.role==worker";
 
 fn first(reasons: &[(bool, &'static str)]) -> Option<&'static str> {
     reasons.iter().find(|(applies, _)| *applies).map(|(_, what)| *what)
@@ -116,7 +113,10 @@ impl ContainerSpec {
                 "raise limits",
             ),
             (
-                labels.keys().any(|key| key.starts_with("weft.") && key != CONFINED),
+                labels.keys().any(|key| {
+                    key.starts_with("weft.")
+                        && ![CONFINED, NODE_PORTS, FOREIGN_NETWORKS].contains(&key.as_str())
+                }),
                 "set container labels of Weft",
             ),
             (
@@ -128,6 +128,11 @@ impl ContainerSpec {
 
     pub fn is_confined(&self) -> bool {
         self.labels.contains_key(CONFINED)
+    }
+
+    /// Returns the values in a label, which commas separate.
+    pub(crate) fn listed(&self, label: &str) -> impl Iterator<Item = &str> {
+        self.labels.get(label).into_iter().flat_map(|list| list.split(','))
     }
 }
 
@@ -183,52 +188,6 @@ pub(super) fn of_network(spec: &NetworkSpec) -> Option<&'static str> {
 }
 
 impl State {
-    /// Adds the limits of this draft's grant to a spec. One that runs the present tasks stays as
-    /// it is, so that scaling restarts nothing.
-    pub fn confine(&self, spec: &mut ServiceSpec) {
-        let Some((grant, stack)) = self.grant().zip(stack::name(&spec.labels).map(str::to_owned))
-        else {
-            return;
-        };
-        if self.service_named(&spec.name).map(|it| &it.spec).is_some_and(|it| {
-            it.container == spec.container
-                && it.placement == spec.placement
-                && it.networks == spec.networks
-        }) {
-            return;
-        }
-        let container = &mut spec.container;
-        container.no_new_privileges = true;
-        container.labels.extend([
-            (CONFINED.to_owned(), true.to_string()),
-            (stack::NAMESPACE.to_owned(), stack.clone()),
-        ]);
-        for (limit, most) in [
-            (&mut container.limits.memory, grant.max_memory),
-            (&mut container.limits.pids, PIDS_MAX),
-        ] {
-            *limit = if *limit == 0 { most } else { *limit };
-        }
-        for mount in &mut container.mounts {
-            if let Mount::Volume { labels, .. } = mount {
-                labels.insert(stack::NAMESPACE.to_owned(), stack.clone());
-            }
-        }
-        // An alias on another's network could take over the name of a service there.
-        for usage in &mut spec.networks {
-            if !self
-                .network(usage.network)
-                .is_some_and(|it| grant.allows(Right::Deploy, stack::name(&it.spec.labels)))
-            {
-                usage.aliases.clear();
-            }
-        }
-        let on_workers = ON_WORKERS.parse::<Constraint>().ok();
-        let missing =
-            on_workers.filter(|it| !grant.managers && !spec.placement.constraints.contains(it));
-        spec.placement.constraints.extend(missing);
-    }
-
     /// Returns the present, previous and released specs of a stack.
     pub(super) fn stored_specs<'a>(
         &'a self,

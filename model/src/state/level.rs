@@ -8,6 +8,7 @@ use crate::{
     rejected::Rejected,
     schema::{self, Level, level_of, release},
     spec::{Constraint, Field},
+    team,
 };
 
 /// Level that allows addresses outside of a network's range.
@@ -119,6 +120,19 @@ impl State {
             schema::needs(&proposal.commands).map(|(level, part)| (level, part.to_string()));
         // Each group of checks finds one level, and must not hide a higher one.
         let is_above = |found| named.as_ref().is_some_and(|(level, _)| *level > found);
+        let labels = proposal
+            .commands
+            .iter()
+            .filter_map(service_spec)
+            .flat_map(|spec| spec.container.labels.keys());
+        if !is_above(team::OWNERS_LEVEL)
+            && labels.clone().any(|key| key == team::NODE_PORTS || key == team::FOREIGN_NETWORKS)
+        {
+            return Some((
+                team::OWNERS_LEVEL,
+                "a user's connection to nodes, or alias on a shared network,".to_owned(),
+            ));
+        }
         if !is_above(DEVICE_MOVES)
             && proposal.commands.iter().any(|it| matches!(it, Command::MoveDevice { .. }))
         {
@@ -237,11 +251,14 @@ impl State {
 
 /// Constraints are stored as text, so the schema does not show which keys they use.
 fn constraints(command: &Command) -> &[Constraint] {
-    let (Command::CreateService { spec, .. } | Command::UpdateService { spec, .. }) = command
-    else {
-        return &[];
-    };
-    &spec.placement.constraints
+    service_spec(command).map_or(&[], |spec| &spec.placement.constraints)
+}
+
+fn service_spec(command: &Command) -> Option<&crate::spec::ServiceSpec> {
+    match command {
+        Command::CreateService { spec, .. } | Command::UpdateService { spec, .. } => Some(spec),
+        _ => None,
+    }
 }
 
 /// Nodes of earlier releases would drop the packets that come from its private address.

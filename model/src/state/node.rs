@@ -337,6 +337,7 @@ fn as_in_0_1_0(description: &NodeDescription) -> NodeDescription {
         no_vxlan: false,
         disk_full: false,
         asks_for_0_2: None,
+        compatibility: None,
         from_0_2: false,
         was_open: false,
         second_address: None,

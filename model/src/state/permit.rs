@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 
 use super::{
     State,
-    confine::{PIDS_MAX, of_network},
+    confine::of_network,
+    limits::{PIDS_MAX, mount_of},
     not_found,
 };
 use crate::{
@@ -15,7 +16,7 @@ use crate::{
     secret::Secret,
     spec::{Driver, Mode, Mount, Route, RouteTls, ServicePort, ServiceSpec},
     stack,
-    team::{Grant, Right},
+    team::{GRANTED, Grant, Right},
 };
 
 type Labels = BTreeMap<String, String>;
@@ -97,7 +98,13 @@ impl State {
 
 impl<'a> Judge<'a> {
     fn deploys<'s>(&self, stack: Option<&'s str>) -> Verdict<&'s str> {
-        let stack = stack.ok_or_else(|| refusal("change an object outside of a stack", ""))?;
+        let stack = stack.ok_or_else(|| Rejected::NotGranted {
+            what: "change an object outside of a stack".to_owned(),
+            hint: format!(
+                "ask an administrator, or create it with --label {}=STACK",
+                stack::NAMESPACE
+            ),
+        })?;
         require(self.grant.deploy.contains(stack), "change this stack", "--deploy STACK")
             .map(|()| stack)
     }
@@ -160,6 +167,7 @@ impl<'a> Judge<'a> {
             force_update: _,
             unused_log: _,
             host_lines: _,
+            rivals: _,
             deployed: _,
         } = spec;
         let (stack, grant) = (self.deploys(stack::name(labels))?, self.grant);
@@ -267,11 +275,18 @@ impl<'a> Judge<'a> {
                     || other.registry_auth.is_some() && spec.registry_auth.is_none()
             });
             !self.grant.allows(Right::Deploy, stack::name(&other.labels))
-                && theirs
-                    .flat_map(|it| it.platforms.values())
-                    .any(|id| pin.platforms.values().any(|own| own == id))
+                && theirs.flat_map(|it| it.platforms.values()).any(|id| {
+                    pin.platforms.values().any(|own| own == id) && !self.grant.images.contains(id)
+                })
         });
-        require(!is_private, "use the image of another stack", "")
+        if is_private {
+            return Err(Rejected::NotGranted {
+                what: format!("use image {}, which is private to another stack", container.image),
+                hint: "deploy with --build, or log in to its registry and add --with-registry-auth"
+                    .to_owned(),
+            });
+        }
+        Ok(())
     }
 
     fn references(
@@ -329,16 +344,38 @@ impl<'a> Judge<'a> {
             )?;
         }
         // The node compares the label of the volume, after templates are expanded.
-        for name in volumes(spec).filter(|_| container.is_confined()) {
+        for mount in container.mounts.iter().filter(|_| container.is_confined()) {
+            let Mount::Volume { name, labels, access, .. } = mount else { continue };
+            let is_kept = present.is_some_and(|present| {
+                present.container.is_confined() && mount_of(present, name, *access).is_some()
+            });
+            if name.is_empty() || is_kept || grant.uses("volume", name) {
+                continue;
+            }
+            let flag = &format!("--use volume/{name}");
+            match state.reported_owner(name) {
+                Some(owner) if owner == stack => {}
+                Some(owner) if !owner.is_empty() || !labels.contains_key(GRANTED) => {
+                    return Err(refusal(
+                        format!("use volume {name}, which was not created for {stack}"),
+                        flag,
+                    ));
+                }
+                _ => require(
+                    state.owner_by_name(name, grant) == Some(stack),
+                    &format!("use volume {name}, whose name is not one of the stack {stack}"),
+                    flag,
+                )?,
+            }
+            let mut users =
+                state.services().filter(|other| volumes(&other.spec).any(|theirs| theirs == name));
             require(
-                state.owner_by_name(name, grant) == Some(stack),
-                &format!("use a volume whose name does not begin with {stack}_"),
-                "",
+                users.all(|other| self.service(other.id).is_ok()),
+                &format!(
+                    "use volume {name}, which a service of an administrator or another stack mounts"
+                ),
+                flag,
             )?;
-            state
-                .services()
-                .filter(|it| volumes(&it.spec).any(|it| it == name))
-                .try_for_each(|it| self.service(it.id).map(drop))?;
         }
         Ok(())
     }

@@ -18,7 +18,9 @@ impl State {
     pub(crate) fn rules_of(&self, task: &Task) -> Option<Arc<NetworkRules>> {
         let mut rules = self.listed_rules(task);
         if task.container.is_confined() {
-            Arc::make_mut(rules.get_or_insert_default()).confine();
+            let ports =
+                Vec::from_iter(task.container.listed(crate::team::NODE_PORTS).flat_map(str::parse));
+            Arc::make_mut(rules.get_or_insert_default()).confine(&ports);
         }
         rules
     }

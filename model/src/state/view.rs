@@ -22,6 +22,12 @@ impl State {
         Self { grant: Transient(Some(Arc::clone(grant))), ..self.clone() }
     }
 
+    /// Returns this state for a forecast of the controllers, whose commands no grant limits.
+    #[must_use]
+    pub fn without_grant(self) -> Self {
+        Self { grant: Transient(None), ..self }
+    }
+
     /// Like [`Self::under`], with only what the user may see. A field that is not named here is empty.
     #[must_use]
     pub fn seen_by(&self, grant: &Arc<Grant>) -> Self {
@@ -36,6 +42,7 @@ impl State {
             // These are only looked up by the hosts of routes.
             host_certificates: self.host_certificates.clone(),
             acme_key: self.acme_key.clone(),
+            hidden_grants: Transient(self.users().filter_map(|user| user.grant.clone()).collect()),
             ..Self::default().under(grant)
         };
         for service in self.services().filter(|it| may(Right::Read, &it.spec.labels)) {
@@ -114,11 +121,12 @@ impl State {
                 );
             }
         }
-        for (name, binding) in self
-            .bindings
-            .iter()
-            .filter(|(name, _)| grant.allows(Right::Read, self.owner_by_name(name, grant)))
-        {
+        for (name, binding) in self.bindings.iter().filter(|(name, _)| {
+            grant.allows(
+                Right::Read,
+                self.volume_owner(name).or_else(|| self.owner_by_name(name, grant)),
+            )
+        }) {
             seen.bindings.insert_mut(name.clone(), Arc::clone(binding));
         }
         for (name, releases) in
@@ -134,7 +142,7 @@ impl State {
     }
 
     /// Returns the stack with which a name begins. `shop_x_db` belongs to `shop_x` if that exists.
-    pub(super) fn owner_by_name<'a>(&'a self, name: &str, grant: &'a Grant) -> Option<&'a str> {
+    pub fn owner_by_name<'a>(&'a self, name: &str, grant: &'a Grant) -> Option<&'a str> {
         let granted = self
             .users()
             .filter_map(|it| it.grant.as_deref())

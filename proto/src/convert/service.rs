@@ -45,6 +45,7 @@ pub fn spec(spec: &ServiceSpec) -> v1::ServiceSpec {
         max_errors_ppm,
         unused_log,
         host_lines,
+        rivals: _,
         // Credentials are never returned.
         registry_auth: _,
         // Only the managers use these.
@@ -173,6 +174,7 @@ pub fn spec_of<E: From<Invalid>>(
         force_update: 0,
         unused_log: unused_log::of(wire),
         host_lines: host_lines.clone(),
+        rivals: Default::default(),
         deployed: Default::default(),
     })
 }
@@ -347,6 +349,11 @@ pub fn service(state: &State, service: &Service) -> v1::Service {
         rebalancing: !service.rebalance.is_empty(),
         spec_version: service.spec_version,
         stuck: None,
+        hazards: state
+            .volume_disputes(&service.spec)
+            .into_iter()
+            .map(|(reason, hint)| v1::Stuck { reason, hint, ..Default::default() })
+            .collect(),
         warnings: port::conflicts(&service.spec.ports, state.nodes().map(|node| &**node)),
         notices: Vec::new(),
         defaults: Some(defaults(&service.spec)),

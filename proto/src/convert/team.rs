@@ -49,6 +49,7 @@ pub fn user(state: &State, user: &User, now: Time) -> v1::User {
              managers,
              max_tasks,
              max_memory,
+             images: _,
          }| v1::Grant {
             admin: false,
             read: list(read),
@@ -92,8 +93,16 @@ pub fn grant_of(wire: v1::Grant) -> Result<Option<Arc<Grant>>, Invalid> {
             "a route is granted by its host, such as shop.example.com or *.example.com",
         )),
     };
-    if let Some(bad) = wire.uses.iter().find(|it| !matches!(it.split_once('/'), Some(("network" | "secret" | "config", name)) if !name.is_empty())) {
-        return Err(invalid(bad, "expected network/NAME, secret/NAME or config/NAME"));
+    let is_usable = |text: &str| match text.split_once('/') {
+        Some(("network" | "secret" | "config" | "volume", name)) => !name.is_empty(),
+        Some(("host", port)) => port.parse::<std::num::NonZeroU16>().is_ok(),
+        _ => false,
+    };
+    if let Some(bad) = wire.uses.iter().find(|text| !is_usable(text)) {
+        return Err(invalid(
+            bad,
+            "expected network/NAME, secret/NAME, config/NAME, volume/NAME or host/PORT",
+        ));
     }
     let [read, deploy, exec, uses] =
         [wire.read, wire.deploy, wire.exec, wire.uses].map(BTreeSet::from_iter);
@@ -109,6 +118,7 @@ pub fn grant_of(wire: v1::Grant) -> Result<Option<Arc<Grant>>, Invalid> {
             .map(|it| u16::try_from(*it).map_err(|_| invalid(it, "is no port")))
             .collect::<Result<_, _>>()?,
         gpus: wire.gpus,
+        images: BTreeSet::new(),
         managers: wire.managers,
         max_tasks: if wire.max_tasks == 0 { TASKS } else { wire.max_tasks },
         max_memory: if wire.max_memory_bytes == 0 { MEMORY } else { wire.max_memory_bytes },
@@ -128,6 +138,11 @@ pub fn subject(path: &str, request: &[u8]) -> Option<String> {
 }
 
 fn name_in(message: &DynamicMessage) -> Option<String> {
+    for key in ["ids", "names"].into_iter().filter(|key| message.has_field_by_name(key)) {
+        if let Some(list) = message.get_field_by_name(key)?.as_list() {
+            return Some(Vec::from_iter(list.iter().filter_map(|value| value.as_str())).join(","));
+        }
+    }
     let keys = "container service volume stack name network image secret plugin node fault start spec services".split(' ');
     let values = Vec::from_iter(
         keys.filter(|key| message.has_field_by_name(key))

@@ -107,7 +107,7 @@ pub(super) fn create_volumes(config: &ContainerConfig, layout: &Layout) -> Resul
             && driver.is_empty()
         {
             volumes.create(name, labels, options).map_err(Error::volume(name))?;
-            if config.spec.is_confined() {
+            if config.spec.is_confined() && !labels.contains_key(weft_model::team::GRANTED) {
                 volumes
                     .check_owner(name, &config.spec.labels, labels)
                     .map_err(Error::volume(name))?;

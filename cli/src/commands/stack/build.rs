@@ -74,6 +74,8 @@ pub(super) async fn build(
         let (image, platforms) = (container.image.clone(), ids.collect());
         container.image_pin = Some(v1::ImagePin { image, digest: String::new(), platforms });
     }
+    let images = built.values().flat_map(|(_, images)| images);
+    deployment.request.image_configs = images.map(|image| image.config.clone()).collect();
     Ok(())
 }
 

@@ -69,7 +69,13 @@ pub(super) async fn send(
     notices::release(context)?;
     (request.plan, request.request_id) = (flags.plan, request_id());
     request.pause_after = flags.pause_after.unwrap_or(0);
-    leader::check_understands(client, what, "DeployStackRequest", &request).await?;
+    // An earlier leader may skip these.
+    let essential = v1::DeployStackRequest {
+        image_configs: Vec::new(),
+        left_out: Vec::new(),
+        ..request.clone()
+    };
+    leader::check_understands(client, what, "DeployStackRequest", &essential).await?;
     request.schema_level = weft_proto::convert::level::LEVEL;
     request.refuse_if_stuck = !flags.wait.detach;
     let answer = retry!(client, stacks.deploy(request.clone()));

@@ -87,6 +87,7 @@ impl Service {
             rebalancing: _,
             defaults: _,
             notices: _,
+            hazards: _,
         } = service.clone();
         let spec = spec.unwrap_or_default();
         let virtual_ips =

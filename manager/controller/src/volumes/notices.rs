@@ -31,6 +31,12 @@ pub fn of_service(state: &State, service: &Service) -> Vec<String> {
     notices.extend(mounts.iter().filter_map(|mount| missing_driver(state, service, mount)));
     notices.extend(shared_by_replicas(state, service));
     notices.extend(kept_apart(state, service));
+    notices.extend(
+        state
+            .volume_disputes(&service.spec)
+            .into_iter()
+            .map(|(text, hint)| format!("{text}; {hint}")),
+    );
     notices.extend(super::writers::twins(state, service).take(MAX).map(|(other, volume)| {
         let (name, other) = (&service.spec.name, &other.spec.name);
         format!("{name} and {other} run the same program on volume {volume}, and both write it")

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use weft_model::{
     NodeId, Service, State, Task,
     object::{Slot, VolumeBinding},
+    spec::ServiceSpec,
 };
 
 use super::{all_uses, candidates, copies, has_started, needs_binding, used_on, uses};
@@ -20,7 +21,10 @@ fn constrained_users<'a>(state: &'a State, name: &'a str) -> impl Iterator<Item 
 }
 
 /// Returns whether `service` has nodes to run on, and `other` may run on none of them.
-pub(super) fn is_apart(state: &State, service: &Service, other: &Service) -> bool {
+pub(super) fn is_apart(state: &State, service: &ServiceSpec, other: &ServiceSpec) -> bool {
+    let allows = |spec: &ServiceSpec, node| {
+        spec.placement.constraints.iter().all(|constraint| constraint.allows(node))
+    };
     let mut nodes = state.nodes().filter(|node| allows(service, node)).peekable();
     nodes.peek().is_some() && nodes.all(|node| !allows(other, node))
 }
@@ -39,7 +43,8 @@ pub(super) fn other_owner<'a>(
     {
         return None;
     }
-    constrained_users(state, name).find(|it| allows(it, node) && is_apart(state, service, it))
+    constrained_users(state, name)
+        .find(|it| allows(it, node) && is_apart(state, &service.spec, &it.spec))
 }
 
 /// Returns whether a service uses the bound volume of a name, and not one of its own.
@@ -78,7 +83,7 @@ pub(super) fn unreachable_writer<'a>(
     let mut having = copies(state, name).into_iter().filter_map(|id| state.node(id));
     let has_data = having.any(|node| allows(reader, node))
         || constrained_users(state, name)
-            .any(|it| writes(state, it, name) && !is_apart(state, reader, it));
+            .any(|it| writes(state, it, name) && !is_apart(state, &reader.spec, &it.spec));
     (!has_data).then_some(writer)
 }
 
@@ -90,8 +95,8 @@ pub(super) fn namesake<'a>(
 ) -> Option<&'a Service> {
     let used = used_on(state, service, None, name);
     constrained_users(state, name).find(|other| {
-        is_apart(state, service, other)
-            && is_apart(state, other, service)
+        is_apart(state, &service.spec, &other.spec)
+            && is_apart(state, &other.spec, &service.spec)
             && used.iter().filter_map(|id| state.node(*id)).all(|node| !allows(other, node))
     })
 }
@@ -108,7 +113,10 @@ pub(crate) fn followers(state: &State, service: &Service, task: &Task) -> Vec<Se
     let mut all = uses(state, service, &task.container, task.slot);
     all.retain(|usage| needs_binding(state, service, usage));
     let users = all.iter().flat_map(|usage| constrained_users(state, &usage.name));
-    users.filter(|it| it.id != service.id && !is_apart(state, service, it)).cloned().collect()
+    users
+        .filter(|it| it.id != service.id && !is_apart(state, &service.spec, &it.spec))
+        .cloned()
+        .collect()
 }
 
 /// Returns the node with a volume of a service that must meet this one, through a chain of common

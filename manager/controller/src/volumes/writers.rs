@@ -5,9 +5,9 @@
 use std::{cell::OnceCell, collections::BTreeMap, sync::Arc};
 
 use weft_model::{
-    Service, State, Task,
+    Rejected, Service, State, Task,
     object::NodeState,
-    spec::{Access, ContainerSpec, Mount, VolumeScope},
+    spec::{Access, ContainerSpec, Mount, ServiceSpec, VolumeScope},
 };
 
 use crate::templates;
@@ -78,6 +78,53 @@ impl Leaving {
     }
 }
 
+/// Checks the volumes of a spec that is about to be stored; see [`State::claim_volumes`].
+pub fn claim(
+    state: &State,
+    spec: &mut ServiceSpec,
+    is_deployed_with: &dyn Fn(&ServiceSpec) -> bool,
+) -> Result<(), Rejected> {
+    if spec.container.mounts.is_empty() {
+        spec.rivals.clear();
+        return Ok(());
+    }
+    let own = spec.clone();
+    state.claim_volumes(spec, &|other| {
+        is_deployed_with(other) || super::sharing::is_apart(state, &own, other)
+    })
+}
+
+/// Like [`claim`], for a change of one service. Docker's client deploys a stack that way.
+pub fn claim_alone(state: &State, spec: &mut ServiceSpec) -> Result<(), Rejected> {
+    let present = state.service_named(&spec.name);
+    let stack = weft_model::stack::name(&spec.labels).map(str::to_owned);
+    claim(state, spec, &|other| {
+        stack.is_some()
+            && weft_model::stack::name(&other.labels) == stack.as_deref()
+            && present.is_none_or(|present| !present.spec.is_rival_of(other))
+    })
+}
+
+/// Like [`claim`], for a return to an earlier spec. A volume may have passed to another service since.
+pub fn claim_again(state: &State, spec: &mut ServiceSpec) -> Result<(), Rejected> {
+    let releases = state.stack_releases(weft_model::stack::name(&spec.labels).unwrap_or_default());
+    if releases.is_empty() {
+        return claim_alone(state, spec);
+    }
+    let own = spec.clone();
+    let is_same = |then: &ServiceSpec, now: &ServiceSpec| {
+        then.name == now.name && written(&then.container).eq(written(&now.container))
+    };
+    claim(state, spec, &|other| {
+        !own.is_rival_of(other)
+            && releases.iter().any(|release| {
+                [&own, other]
+                    .iter()
+                    .all(|now| release.services.iter().any(|then| is_same(then, now)))
+            })
+    })
+}
+
 /// Returns the other services that run the same program on a volume of `service`, as the old and
 /// the new name of a renamed service do, each with that volume.
 pub fn twins<'a>(
@@ -98,7 +145,7 @@ pub fn twins<'a>(
                     && is_single(other)
                     && written(&other.spec.container).any(|it| it == mount)
                     && program(other) == program(service)
-                    && !super::sharing::is_apart(state, service, other)
+                    && !super::sharing::is_apart(state, &service.spec, &other.spec)
             });
             others.map(move |other| (&**other, mount.0))
         },

@@ -6,11 +6,7 @@ use std::{
 };
 
 use tonic::{Code, Status};
-use weft_manager_controller::{
-    hold,
-    ids::IdSource,
-    volumes::{notices, writers},
-};
+use weft_manager_controller::{hold, ids::IdSource, volumes::notices};
 use weft_model::{
     Command, Network, Service, State, Task, Time,
     command::UpdateKind,
@@ -67,15 +63,17 @@ impl Draft {
         self.check_size()?;
         let before = self.state.clone();
         let (specs, mut adapted) = older::adapt(&before, request);
-        self.services(&specs, ids)?;
+        self.services(&specs, &request.left_out, ids)?;
         self.stage(&before, request)?;
-        self.refuse_second_writer(&before, &names)?;
         let mut terms = route_certificates::terms(&before);
         let mut firewalls = routes::firewalls(&before);
         // Only now, because services may share a volume.
         for change in self.changes.iter_mut().filter(|change| change.kind == "service") {
             if let Some(service) = change.id.parse().ok().and_then(|id| self.state.service(id)) {
                 change.notices = notices::of_service(&self.state, service);
+                change.notices.extend(
+                    service.spec.new_limits(before.service(service.id).map(|old| &*old.spec)),
+                );
                 change.notices.extend(weft_manager_controller::plain::notice(&self.state, service));
                 change
                     .notices
@@ -127,28 +125,6 @@ impl Draft {
                     Command::RunJob { id: service.id, due: None },
                     v1::StackChange { note, ..change(Update, "service", &service.spec.name) },
                 )?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Refuses a renamed service whose former self would go on writing its volume.
-    fn refuse_second_writer(&self, before: &State, names: &BTreeSet<String>) -> Result<(), Status> {
-        for new in self.state.services().filter(|it| before.service(it.id).is_none()) {
-            for (old, volume) in writers::twins(&self.state, new) {
-                let name = &old.spec.name;
-                if stack::name(&old.spec.labels) == stack::name(&new.spec.labels)
-                    && !names.contains(&key("service", name))
-                {
-                    let message = format!(
-                        "would write volume {volume} beside {name}, which is not in the file"
-                    );
-                    let hint = format!(
-                        "to replace {name}, deploy with --prune; to run both, deploy both together"
-                    );
-                    let refusal = hinted(Code::FailedPrecondition, message, Some(&hint));
-                    return Err(about("service", &new.spec.name)(refusal));
-                }
             }
         }
         Ok(())
@@ -251,7 +227,14 @@ impl Draft {
         self.apply(command, v1::StackChange { note, ..change(Update, kind_of(wire), &wire.name) })
     }
 
-    fn services(&mut self, all: &[v1::ServiceSpec], ids: &mut dyn IdSource) -> Result<(), Status> {
+    fn services(
+        &mut self,
+        all: &[v1::ServiceSpec],
+        left_out: &[String],
+        ids: &mut dyn IdSource,
+    ) -> Result<(), Status> {
+        let in_file = all.iter().map(|wire| &wire.name).chain(left_out).collect();
+        let source = services::Source::File(&in_file);
         let mut all: Vec<_> = all.iter().collect();
         // Given addresses and ports come before those that are chosen.
         all.sort_by_key(|wire| {
@@ -261,21 +244,27 @@ impl Draft {
             )
         });
         // A service gets a second try, because a later one may give up the port that it needs.
-        all.retain(|wire| self.service(wire, ids).is_err());
-        all.iter()
-            .try_for_each(|wire| self.service(wire, ids).map_err(about("service", &wire.name)))
+        all.retain(|wire| self.service(wire, source, ids).is_err());
+        all.iter().try_for_each(|wire| {
+            self.service(wire, source, ids).map_err(about("service", &wire.name))
+        })
     }
 
-    fn service(&mut self, wire: &v1::ServiceSpec, ids: &mut dyn IdSource) -> Result<(), Status> {
+    fn service(
+        &mut self,
+        wire: &v1::ServiceSpec,
+        source: services::Source<'_>,
+        ids: &mut dyn IdSource,
+    ) -> Result<(), Status> {
         let present =
             self.state.service_named(&wire.name).filter(|one| one.spec.name == wire.name).cloned();
         let Some(present) = present else {
-            let command = services::create(&self.state, wire, ids)?;
+            let command = services::create(&self.state, wire, source, ids)?;
             return self.apply(command, change(Create, "service", &wire.name));
         };
         check_owner(&present.spec.labels, &wire.labels, "choose another name")?;
         let request = replacement(&present, wire.clone());
-        let mut command = services::requested_update(&self.state, &present, &request)?;
+        let mut command = services::requested_update(&self.state, &present, &request, source)?;
         let mut change = change(Update, "service", &wire.name);
         if let Command::UpdateService { spec, kind, .. } = &mut command {
             Arc::make_mut(spec).deployed.clear();

@@ -37,24 +37,10 @@ impl Draft {
         };
         let mut specs = Vec::from_iter(release.services.iter().filter(|it| !runs_at_once(it)));
         // A service gets a second try, because a later one may give up the port that it needs.
-        specs.retain(|spec| self.restore(spec, ids).is_err());
-        specs
-            .iter()
-            .try_for_each(|it| self.restore(it, ids).map_err(about("service", &it.name)))?;
-        for service in self.state.services().filter(|it| before.service(it.id).is_none()) {
-            let is_later = |name: &str| release.services.iter().all(|it| it.name != name);
-            if let Some((other, volume)) =
-                writers::twins(&self.state, service).find(|it| is_later(&it.0.spec.name))
-            {
-                let (name, other) = (&service.spec.name, &other.spec.name);
-                let message = format!("{name} would write volume {volume} beside {other}");
-                return Err(hinted(
-                    Code::FailedPrecondition,
-                    message,
-                    Some(&format!("weft service rm {other}")),
-                ));
-            }
-        }
+        specs.retain(|spec| self.restore(spec, release, ids).is_err());
+        specs.iter().try_for_each(|it| {
+            self.restore(it, release, ids).map_err(about("service", &it.name))
+        })?;
         if !self.commands.is_empty() || before.stack_releases(stack).last() != Some(release) {
             self.apply_silently(history::record(&before, stack, Some(release.number)))?;
         }
@@ -75,12 +61,24 @@ impl Draft {
         })
     }
 
-    fn restore(&mut self, released: &ServiceSpec, ids: &mut dyn IdSource) -> Result<(), Status> {
+    fn restore(
+        &mut self,
+        released: &ServiceSpec,
+        release: &StackRelease,
+        ids: &mut dyn IdSource,
+    ) -> Result<(), Status> {
         let (state, mut spec) = (&self.state, released.clone());
         for usage in spec.container.secrets.iter_mut().filter(|it| it.kind == SecretKind::Secret) {
             usage.version = Some(resolve::secret(state, usage.kind, &usage.source)?.newest());
         }
         state.confine(&mut spec);
+        let is_released_with = |other: &ServiceSpec| {
+            release
+                .services
+                .iter()
+                .any(|then| then.name == other.name && !then.is_rival_of(released))
+        };
+        writers::claim(state, &mut spec, &is_released_with).map_err(|error| refused(&error))?;
         let present = state.service_named(&spec.name);
         let vips = state.choose_vips(&spec, &present.map(|it| it.vips.clone()).unwrap_or_default());
         let vips = vips.map_err(|error| refused(&error))?;

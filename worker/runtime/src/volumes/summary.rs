@@ -44,11 +44,17 @@ impl Volumes {
                 volume => {
                     let has_files = volume.as_ref().is_ok_and(|volume| !volume.driver.is_empty())
                         || is_empty(&self.data(&name)).is_ok_and(|empty| !empty);
+                    let owner = volume
+                        .as_ref()
+                        .ok()
+                        .and_then(|volume| weft_model::stack::name(&volume.labels));
+                    let owner = owner.unwrap_or_default().to_owned();
                     let (generation, given_up) =
                         volume.map_or((0, false), |it| (it.generation, it.given_up));
                     let kind = if has_files { &mut summary.filled } else { &mut summary.empty };
                     if (has_files || generation > 0) && kind.len() < NodeVolumes::MAX {
                         summary.given_up.extend(given_up.then(|| name.clone()));
+                        summary.owners.insert(name.clone(), owner);
                         kind.insert(name, generation);
                     }
                 }

@@ -15,7 +15,7 @@ use weft_model::{
 
 use super::{
     AssignmentIndex,
-    ports::{port_names, slot_of},
+    ports::{port_names, service_keys, slot_of},
 };
 
 type Table = BTreeMap<String, Vec<IpAddr>>;
@@ -45,8 +45,7 @@ impl AssignmentIndex<'_> {
             }
             if let Some(service) = service.filter(|_| member.starting) {
                 for name in task_lists(service, id) {
-                    let own = service.stack.as_ref().map(|stack| in_stack(stack, &name));
-                    for name in own.into_iter().chain([name]) {
+                    for name in service_keys(service, id, &name) {
                         starting.entry(name).or_default().extend(&member.addresses);
                     }
                 }
@@ -121,7 +120,12 @@ impl AssignmentIndex<'_> {
 pub(super) fn keys_of(member: &EndpointItem, service: Option<&ServiceItem>) -> Vec<String> {
     let mut keys = names_of_member(member.network, service, &member.names);
     if member.visible == Visibility::Shown || member.starting {
-        keys.extend(host_keys(service.and_then(|it| it.stack.as_deref()), &member.hostname));
+        match member.service.filter(|_| member.has_node_name) {
+            Some(id) => keys.push(host_key(Some(&id.to_string()), &member.hostname)),
+            None => {
+                keys.extend(host_keys(service.and_then(|it| it.stack.as_deref()), &member.hostname))
+            }
+        }
     }
     keys
 }

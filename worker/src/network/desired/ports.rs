@@ -6,12 +6,12 @@ use std::{
 };
 
 use weft_dns::{
-    in_stack,
+    LAST_RESORT, in_stack,
     ports::{ListedPort, ListedService, ListedTask},
 };
 use weft_model::{
     NetworkId, ServiceId,
-    assignments::{ServiceItem, Visibility},
+    assignments::{Audience, ServiceItem, Visibility},
     spec::NamedPort,
 };
 
@@ -31,8 +31,7 @@ impl AssignmentIndex<'_> {
             let tasks = tasks.into_values().collect();
             let shared = Arc::new(ListedService { ports: ports.collect(), tasks });
             for name in names_of(service, network) {
-                let own = service.stack.as_ref().map(|stack| in_stack(stack, &name));
-                for key in own.into_iter().chain([name]) {
+                for key in service_keys(service, network, &name) {
                     listed.entry(key).or_default().push(Arc::clone(&shared));
                 }
             }
@@ -65,6 +64,22 @@ impl AssignmentIndex<'_> {
         }
         all
     }
+}
+
+/// Returns the keys under which its stack and all others find a service by a name, which is its own,
+/// an alias, or below one of these.
+pub(super) fn service_keys(service: &ServiceItem, network: NetworkId, name: &str) -> Vec<String> {
+    let Some(stack) = &service.stack else { return vec![name.to_owned()] };
+    let last_label = name.rsplit('.').next().unwrap_or(name);
+    let of_others =
+        match service.networks.get(&network).map(|names| names.audience).unwrap_or_default() {
+            _ if last_label.eq_ignore_ascii_case(&service.name) => Some(name.to_owned()),
+            // With `_`, it may be the full name of another stack's service.
+            Audience::All if !last_label.contains('_') => Some(name.to_owned()),
+            Audience::All | Audience::Last => Some(in_stack(LAST_RESORT, name)),
+            Audience::Nobody => None,
+        };
+    of_others.into_iter().chain([in_stack(stack, name)]).collect()
 }
 
 /// Returns the slot of a task with these names: `1`, or the short ID of its node.

@@ -8,7 +8,7 @@ use std::{
 };
 
 use itertools::{EitherOrBoth::Both, Itertools as _};
-use weft_dns::{NameHolder, SharedNames, in_stack};
+use weft_dns::{NameHolder, SharedNames};
 use weft_model::{
     AttachmentId, Change, NetworkId, ServiceId,
     assignments::{EndpointItem, Item, Key, ServiceItem, ServiceItems, Visibility},
@@ -20,7 +20,7 @@ use super::{
     AssignmentIndex,
     names::{canonical_name, keys_of},
     near::{AllBackends, Backends},
-    ports::port_names,
+    ports::{port_names, service_keys},
     services_in,
 };
 use crate::mutex::lock;
@@ -175,16 +175,12 @@ impl Inputs {
             EndpointMode::Dnsrr => backends.map_or(&[][..], Backends::named),
         };
         let both = |name: &String| [(format!("tasks.{name}"), all), (name.clone(), answer)];
-        let of_stack = service.stack.iter().flat_map(|stack| {
-            let aliases = here.aliases.iter().flat_map(both);
-            aliases.map(|(name, addresses)| (in_stack(stack, &name), addresses))
-        });
-        let ports = port_names(service, network).into_iter().flat_map(|name| {
-            let own = service.stack.as_ref().map(|stack| in_stack(stack, &name));
-            own.into_iter().chain([name]).map(|name| (name, &[][..]))
-        });
-        let names = std::iter::once(&service.name).chain(&here.aliases).flat_map(both);
-        let names = names.chain(of_stack).chain(ports);
+        let ports = port_names(service, network).into_iter().map(|name| (name, &[][..]));
+        let keyed =
+            here.aliases.iter().flat_map(both).chain(ports).flat_map(|(name, addresses)| {
+                service_keys(service, network, &name).into_iter().map(move |key| (key, addresses))
+            });
+        let names = both(&service.name).into_iter().chain(keyed);
         let canonical = format!("{}.{}", service.name, self.networks.get(&network)?);
         Some(Records { names: names.collect(), vips: &here.vips, canonical, tasks })
     }
@@ -253,6 +249,7 @@ pub(super) mod tests {
             expected: false,
             site: None,
             other_subnets: Vec::new(),
+            has_node_name: false,
             hostname: String::new(),
             rules: Default::default(),
         }
@@ -293,8 +290,11 @@ pub(super) mod tests {
                     name: format!("s{number}"),
                     stack: (host % 2 == 0).then(|| "shop".to_owned()),
                     endpoint_mode: if dnsrr { EndpointMode::Dnsrr } else { EndpointMode::Vip },
-                    networks: [(NETWORK, ServiceNames { aliases, vips: vec![address(host)] })]
-                        .into(),
+                    networks: [(
+                        NETWORK,
+                        ServiceNames { aliases, vips: vec![address(host)], ..Default::default() },
+                    )]
+                    .into(),
                     ports: Vec::from_iter(dnsrr.then(|| NamedPort {
                         name: "peer".into(),
                         protocol: Protocol::Tcp,
@@ -326,7 +326,7 @@ pub(super) mod tests {
 
     #[test]
     fn tables_are_derived_again_for_a_new_backend_only() {
-        let names = ServiceNames { aliases: Vec::new(), vips: vec![address(2)] };
+        let names = ServiceNames { vips: vec![address(2)], ..Default::default() };
         let service = ServiceItem {
             name: "web".into(),
             stack: None,

@@ -130,6 +130,12 @@ impl<'a> NetworkView<'a> {
             upstreams: resolving.upstreams,
             outside: if members().all(|it| it.internal) { Outside::Closed } else { Outside::Open },
             ndots: resolving.ndots,
+            service: match holder {
+                Holder::Task(id) => {
+                    self.cluster.tasks.get(&id).map(|task| task.service.to_string())
+                }
+                Holder::Container(_) | Holder::External(_) => None,
+            },
             links: self.endpoints(holder).iter().flat_map(|it| self.links(it)).collect(),
             search: resolving.search,
             stack,

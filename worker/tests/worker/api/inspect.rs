@@ -74,6 +74,7 @@ fn endpoint(network: NetworkId, addresses: &[&str], mac: u8, name: &str) -> Item
             expected: false,
             site: None,
             other_subnets: Vec::new(),
+            has_node_name: false,
             hostname: String::new(),
             ports: vec![],
             rules: Default::default(),
@@ -89,7 +90,11 @@ fn assignments(config: &mut ContainerConfig) -> Assignments {
     let list: Vec<_> = ids.iter().map(ToString::to_string).collect();
     config.spec.labels.insert(labels::ATTACHMENTS.to_owned(), list.join(","));
     let both = [("10.1.0.0/24", "10.1.0.1"), ("fd00:1::/64", "fd00:1::1")];
-    let names = ServiceNames { aliases: vec!["www".to_owned()], vips: vec![address("10.1.0.2")] };
+    let names = ServiceNames {
+        aliases: vec!["www".to_owned()],
+        vips: vec![address("10.1.0.2")],
+        ..Default::default()
+    };
     let service = ServiceItem {
         name: "web".to_owned(),
         stack: None,

@@ -69,6 +69,9 @@ pub(super) async fn run(
         }
     }
     let serving = defaults::Serving::of(&deployment.request.services);
+    // A profile that is not active may lack its variables.
+    let active = deployment.request.services.iter().map(|spec| spec.name.clone());
+    deployment.request.left_out = of_all_profiles(files).unwrap_or_else(|_| active.collect());
     select(&name, args, alone, &mut deployment)?;
     build::build(client, args.builder, flags, &mut deployment, context).await?;
     deploy::pin_images(client, &mut deployment, &before, flags, context).await?;
@@ -108,20 +111,25 @@ fn flags(args: &UpArgs) -> DeployFlags {
     }
 }
 
+/// Returns the names of all services in the files.
+fn of_all_profiles(files: &ProjectFlags) -> Result<Vec<String>> {
+    let files = ProjectFlags { profile: vec!["*".to_owned()], ..files.clone() };
+    let whole = project::load(&files, &[], &mut Vec::new())?;
+    Ok(whole
+        .file
+        .root
+        .entries_of("services")
+        .map(|(key, _)| compose_name(&whole.name, key))
+        .collect())
+}
+
 /// To Compose, a service of a profile that is not active is no orphan.
 fn check_no_profile_is_lost(
     files: &ProjectFlags,
     deployment: &Deployment,
     present: &[&v1::ServiceSpec],
 ) -> Result {
-    let whole = project::load(
-        &ProjectFlags { profile: vec!["*".to_owned()], ..files.clone() },
-        &[],
-        &mut Vec::new(),
-    )?;
-    let mut names =
-        whole.file.root.entries_of("services").map(|(key, _)| compose_name(&whole.name, key));
-    let lost = names.find(|name| {
+    let lost = of_all_profiles(files)?.into_iter().find(|name| {
         present.iter().any(|it| it.name == *name && replicas(it) != Some(0))
             && deployment.request.services.iter().all(|it| it.name != *name)
     });

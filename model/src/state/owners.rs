@@ -1,0 +1,205 @@
+//! Who owns a volume, and which services share it on purpose.
+
+use std::collections::BTreeSet;
+
+use super::State;
+use crate::{
+    Rejected,
+    compatibility::SecondWriters,
+    spec::{Access, Mount, SHARED_LABEL, ServiceSpec, VolumeScope},
+    stack,
+    team::{GRANTED, OWNERS_LEVEL, Right},
+};
+
+/// A service's mount of a named volume.
+struct Usage<'a> {
+    name: &'a str,
+    /// The stack, if the name is derived from it: then nobody has chosen to name another's volume.
+    claim: Option<&'a str>,
+    /// Whether it writes data, and not a cache.
+    writes: bool,
+    is_shared: bool,
+}
+
+fn usages(spec: &ServiceSpec) -> impl Iterator<Item = Usage<'_>> {
+    spec.container.mounts.iter().filter_map(|mount| {
+        let Mount::Volume { name, labels, access, scope, .. } = mount else { return None };
+        let is_private =
+            [".Service", ".Task.ID", ".Task.Name"].iter().any(|field| name.contains(field));
+        let is_prefix =
+            |stack: &&str| name.strip_prefix(stack).is_some_and(|rest| rest.starts_with('_'));
+        (!name.is_empty() && !is_private && spec.container.one_off.is_none()).then(|| Usage {
+            name,
+            claim: stack::name(labels).filter(is_prefix).filter(|_| !labels.contains_key(GRANTED)),
+            writes: *access == Access::ReadWrite
+                && *scope == VolumeScope::Cluster
+                && !spec.mode.is_job(),
+            is_shared: labels.get(SHARED_LABEL).is_some_and(|value| value == "true"),
+        })
+    })
+}
+
+/// Returns the volumes that both write, and that neither marks as shared.
+fn written_by_both<'a>(
+    one: &'a ServiceSpec,
+    other: &'a ServiceSpec,
+) -> impl Iterator<Item = &'a str> {
+    let written = |spec| {
+        usages(spec).filter(|usage| usage.writes && !usage.is_shared).map(|usage| usage.name)
+    };
+    written(one).filter(move |name| written(other).any(|theirs| theirs == *name))
+}
+
+fn runs(spec: &ServiceSpec) -> bool {
+    spec.mode.replicas() != Some(0)
+}
+
+/// Returns whether 0.4.0 took two services for the old and the new name of one.
+fn are_alike(one: &ServiceSpec, other: &ServiceSpec) -> bool {
+    let [first, second] = [one, other].map(|spec| {
+        let container = &spec.container;
+        let image =
+            container.image.rsplit('/').next().and_then(|name| name.split([':', '@']).next());
+        let targets = Vec::from_iter(container.mounts.iter().map(Mount::target));
+        let stack = stack::name(&spec.labels).filter(|_| spec.mode.replicas() == Some(1))?;
+        Some((stack, image, &container.entrypoint, &container.args, &container.env, targets))
+    });
+    first.is_some() && first == second
+}
+
+impl State {
+    /// Returns the stack for which a volume was created, as the nodes report it.
+    pub fn volume_owner(&self, name: &str) -> Option<&str> {
+        self.reported_owner(name).filter(|stack| !stack.is_empty())
+    }
+
+    /// Like [`Self::volume_owner`], with an empty text for a volume that has none.
+    pub(super) fn reported_owner(&self, name: &str) -> Option<&str> {
+        let home = self.binding(name).map(|binding| binding.node);
+        let mut nodes = self.nodes().filter(|node| home.is_none_or(|id| id == node.id));
+        nodes.find_map(|node| node.description.volumes.owners.get(name)).map(String::as_str)
+    }
+
+    /// Returns another stack that derives the same name.
+    fn other_claimant<'a>(&'a self, usage: &Usage<'_>) -> Option<&'a str> {
+        let own = usage.claim?;
+        // `shop_admin_data` has two readings, and `shop_data` only one.
+        usage.name.match_indices('_').nth(1)?;
+        let mounted = self
+            .services()
+            .flat_map(|service| usages(&service.spec))
+            .filter(|other| other.name == usage.name);
+        let recorded = self
+            .volume_owner(usage.name)
+            .filter(|stack| usage.name.starts_with(&format!("{stack}_")));
+        mounted.filter_map(|other| other.claim).chain(recorded).find(|stack| *stack != own)
+    }
+
+    /// Checks that a spec takes no volume of others, and records its rivals. `is_companion` tells the
+    /// services that are deployed together with it, or that can never run on the same node.
+    pub fn claim_volumes(
+        &self,
+        spec: &mut ServiceSpec,
+        is_companion: &dyn Fn(&ServiceSpec) -> bool,
+    ) -> Result<(), Rejected> {
+        let present = self.service_named(&spec.name).map(|service| &*service.spec);
+        let allowed = self.second_writers();
+        // `State::permit` does this for users.
+        for usage in usages(spec).filter(|_| self.grant().is_none()) {
+            let is_new =
+                present.is_none_or(|present| usages(present).all(|old| old.name != usage.name));
+            let Some(owner) = self.other_claimant(&usage).filter(|_| is_new) else { continue };
+            let has_users = self.grants().any(|grant| grant.allows(Right::Read, Some(owner)));
+            if allowed == SecondWriters::None || has_users {
+                return Err(Rejected::Forbidden {
+                    what: format!("volume {} cannot be used", usage.name),
+                    why: format!("it belongs to the stack {owner}"),
+                    hint: "choose another name, or use it as it is with `external: true`"
+                        .to_owned(),
+                });
+            }
+        }
+
+        let mut rivals = BTreeSet::new();
+        let has_volumes = usages(spec).next().is_some();
+        let others = self.services().take_while(|_| has_volumes).map(|service| &*service.spec);
+        for other in others.filter(|other| other.name != spec.name) {
+            for volume in written_by_both(spec, other).filter(|_| !is_companion(other)) {
+                let before = present
+                    .filter(|present| usages(present).any(|old| old.name == volume && old.writes));
+                if before.is_some_and(|before| !before.is_rival_of(other)) {
+                    continue;
+                }
+                let is_allowed = match allowed {
+                    SecondWriters::All => true,
+                    SecondWriters::Unlike => present.is_some() || !are_alike(spec, other),
+                    SecondWriters::None => false,
+                };
+                if runs(spec) && runs(other) && !before.is_some_and(runs) && !is_allowed {
+                    return Err(Rejected::Forbidden {
+                        what: format!(
+                            "{} would write volume {volume} beside {}",
+                            spec.name, other.name
+                        ),
+                        why: "they are not deployed together".to_owned(),
+                        hint: remedy(spec, other),
+                    });
+                }
+                if !other.rivals.contains(&spec.name) && self.supports(OWNERS_LEVEL) {
+                    rivals.insert(other.name.clone());
+                }
+            }
+        }
+        spec.rivals = rivals;
+        Ok(())
+    }
+
+    /// Describes the volumes that a service shares by accident, each with a hint.
+    pub fn volume_disputes(&self, spec: &ServiceSpec) -> Vec<(String, String)> {
+        let mut all = Vec::new();
+        for other in spec
+            .rivals
+            .iter()
+            .filter_map(|name| self.service_named(name))
+            .map(|service| &service.spec)
+        {
+            for volume in written_by_both(spec, other).filter(|_| runs(spec) && runs(other)) {
+                let text = format!(
+                    "{} and {} both write volume {volume}, but were not deployed together",
+                    spec.name, other.name
+                );
+                all.push((text, remedy(spec, other)));
+            }
+        }
+        for usage in usages(spec).filter(|_| self.grant().is_none()) {
+            let owner = self.volume_owner(usage.name).filter(|owner| Some(*owner) != usage.claim);
+            if let Some(owner) = owner.and_then(|_| self.other_claimant(&usage)) {
+                let text =
+                    format!("volume {} of {} belongs to the stack {owner}", usage.name, spec.name);
+                all.push((
+                    text,
+                    "give it another `name`, or share it with `external: true`".to_owned(),
+                ));
+            }
+        }
+        all
+    }
+}
+
+impl ServiceSpec {
+    pub fn is_rival_of(&self, other: &Self) -> bool {
+        self.rivals.contains(&other.name) || other.rivals.contains(&self.name)
+    }
+}
+
+fn remedy(spec: &ServiceSpec, other: &ServiceSpec) -> String {
+    let name = &other.name;
+    match stack::name(&spec.labels) {
+        None => format!(
+            "if both may write it, add shared=true to --mount; otherwise: weft service rm {name}"
+        ),
+        Some(_) => format!(
+            "if both may write it, mark it with `x-weft-shared: true`; to replace {name}: weft service rm {name}, or deploy with --prune"
+        ),
+    }
+}
