@@ -38,6 +38,15 @@ pub fn admit(
     Err(match caller {
         Caller::Anonymous => Denied::NoCertificate,
         Caller::Removed(node) => Denied::NotMember { node: node.to_string() },
+        Caller::User(ref user) if user.grant.is_some() => Denied::NoRight {
+            user: user.name.clone(),
+            right: match rule.users {
+                rules::Users::With(right) | rules::Users::OnTask(right) => {
+                    format!("{} STACK", right.flag())
+                }
+                rules::Users::OnIds | rules::Users::Closed => "--admin".to_owned(),
+            },
+        },
         Caller::Local
         | Caller::Manager(_)
         | Caller::Worker(_)

@@ -76,6 +76,7 @@ pub struct Usage {
     series: BTreeMap<String, UsageSeries>,
     /// Names of the nodes whose share is missing.
     missing: BTreeSet<String>,
+    refusal: Option<String>,
 }
 
 /// The last series that each node has sent, by its ID and that of the series.
@@ -178,7 +179,7 @@ impl Query {
                 let answer = if question.is_down {
                     None
                 } else {
-                    timeout(PATIENCE, runtime.history(request)).await.ok().and_then(Result::ok)
+                    timeout(PATIENCE, runtime.history(request)).await.ok()
                 };
                 (answer, node, question)
             }
@@ -186,7 +187,13 @@ impl Query {
         let mut answers = stream::iter(self.nodes).map(ask).buffer_unordered(PARALLEL);
         let mut usage = Usage::default();
         while let Some((answer, node, question)) = answers.next().await {
-            let answer = answer.map(|it| it.into_inner().series);
+            if let Some(Err(status)) = &answer
+                && status.code() == tonic::Code::PermissionDenied
+            {
+                usage.refusal = Some(status.message().to_owned());
+                continue;
+            }
+            let answer = answer.and_then(Result::ok).map(|it| it.into_inner().series);
             usage
                 .missing
                 .extend((question.is_needed && answer.is_none()).then_some(question.hostname));
@@ -225,5 +232,6 @@ impl Usage {
         }
         (!self.missing.is_empty())
             .then(|| format!("the figures lack {names}: no answer, or a release before 0.3.0"))
+            .or_else(|| self.refusal.clone())
     }
 }

@@ -51,6 +51,13 @@ impl ServiceImageService for Api {
         request: Request<v1::ImageVolumesRequest>,
     ) -> Answer<v1::ImageVolumesResponse> {
         let (manager, mut request) = (self.manager()?, request.into_inner());
+        if manager.grant().is_some()
+            && request.pin.as_ref().is_none_or(|pin| pin.platforms.is_empty())
+        {
+            return Err(Status::permission_denied(
+                "a user names an image by its pin, and not by a node's tag",
+            ));
+        }
         for is_own in [true, false] {
             let list = |mut client: Client| {
                 let request = request.clone();

@@ -8,6 +8,7 @@ use weft_manager_controller::{ids::IdSource, secrets::check_template};
 use weft_model::{
     Command, SecretId, Service, State,
     secret::{Secret, SecretData, SecretKind, SecretSpec, SecretUse, SecretVersion},
+    stack,
 };
 use weft_proto::{
     convert::{environment::HideEnvironment, secret as convert, status::invalid},
@@ -29,7 +30,17 @@ impl SecretService for Api {
     ) -> Answer<v1::CreateSecretResponse> {
         let name = named(request.get_ref())?;
         let wire = request.into_inner().spec.unwrap_or_default();
-        let (id, state) = self.manager()?.decide(name, |_, ids| create(&wire, ids)).await?;
+        let choice = |state: &State, ids: &mut dyn IdSource| {
+            let mut wire = wire.clone();
+            // A user can create it only in a stack, whose name it begins with.
+            if let Some(owner) =
+                state.grant().and_then(|grant| state.owner_by_name(&wire.name, grant))
+            {
+                wire.labels.entry(stack::NAMESPACE.to_owned()).or_insert_with(|| owner.to_owned());
+            }
+            create(&wire, ids)
+        };
+        let (id, state) = self.manager()?.decide(name, choice).await?;
         let secret = Some(convert::secret(&state, &*find(&state, wire.kind, &id)?));
         Ok(Response::new(v1::CreateSecretResponse { secret }))
     }

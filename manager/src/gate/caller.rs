@@ -131,6 +131,8 @@ pub enum Denied {
         /// Node ID, or the name of a client.
         name: String,
     },
+    #[error("user {user} lacks the right {right}")]
+    NoRight { user: String, right: String },
     #[error("a {caller} may not call {method}")]
     NotAllowed { caller: &'static str, method: &'static str },
 }
@@ -339,7 +341,7 @@ impl From<Denied> for Status {
                 (PermissionDenied, Reason::CertificateRevoked)
             }
             Denied::FormerRoot { .. } => (PermissionDenied, Reason::FormerRoot),
-            Denied::NotAllowed { .. } | Denied::OnlyLocal { .. } => {
+            Denied::NotAllowed { .. } | Denied::OnlyLocal { .. } | Denied::NoRight { .. } => {
                 (PermissionDenied, Reason::NotAllowed)
             }
         };
@@ -352,6 +354,9 @@ impl From<Denied> for Status {
             Denied::NotAllowed { caller: "user" | "read-only client", .. } => {
                 "ask an administrator"
             }
+            Denied::NoRight { user, right } => &format!(
+                "an administrator can run the command, or allow it: weft user update {user} {right}"
+            ),
             Denied::OtherCluster => "this address belongs to another cluster",
             Denied::NotManager { .. } => "it was demoted or removed; run the command on a manager",
             Denied::Revoked { name, .. } | Denied::Unlisted { name } => {

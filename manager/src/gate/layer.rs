@@ -198,7 +198,7 @@ impl AuthorizationLayer {
             sender.origin.credential,
             Credential::Certificate { holder: Holder::User, .. }
         );
-        let is_on_task = is_user && matches!(rule.users, Users::OnTask(_));
+        let is_on_task = is_user && matches!(rule.users, Users::OnTask(_) | Users::OnIds);
         let recorded = self
             .audit
             .clone()

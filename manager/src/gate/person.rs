@@ -79,6 +79,15 @@ impl Rule {
         self.path.rsplit('/').next().unwrap_or_default()
     }
 
+    /// Returns the kind of object, and what the method does with it.
+    pub(super) fn kind_and_verb(&self) -> (&'static str, &'static str) {
+        match self.path.trim_start_matches("/weft.v1.").rsplit_once("Service/").unwrap_or_default()
+        {
+            ("VolumeBackup", verb) => ("Volume", verb),
+            parts => parts,
+        }
+    }
+
     /// Clients try such methods to find out what a name means, and expect refusals.
     pub(super) fn only_looks(&self) -> bool {
         self.callers.admit(&Caller::Reader(String::new()))
@@ -101,19 +110,18 @@ impl Call {
             None if self.rule.is_recorded() => String::new(),
             _ => return,
         };
-        let (kind, verb) = self
-            .rule
-            .path
-            .trim_start_matches("/weft.v1.")
-            .rsplit_once("Service/")
-            .unwrap_or_default();
+        let (kind, verb) = self.rule.kind_and_verb();
+        // The offer of an image is a step of a deployment, or of sending it.
+        if status.is_none() && verb == "Offer" && self.subject.is_empty() {
+            return;
+        }
         // Clients try a node's own containers first. Their next call, for a task, is recorded.
         if status.is_some() && kind == "Container" && ["Exec", "Stop", "Kill"].contains(&verb) {
             return;
         }
         let service = state
             .and_then(|it| resolve::service(it, &self.subject).ok())
-            .filter(|it| kind == "Service" || it.spec.name == self.subject);
+            .filter(|it| ["Service", "Route"].contains(&kind) || it.spec.name == self.subject);
         let kind = if ["TaskContainer", "Runtime", "PortForward", "Traffic"].contains(&kind) {
             "Container"
         } else {
@@ -172,6 +180,9 @@ pub(super) fn check_task(
     state: &State,
     subject: &str,
 ) -> Result<(), Status> {
+    if rule.users == Users::OnIds {
+        return check_ids(grant, state, subject);
+    }
     let Users::OnTask(right) = rule.users else { return Ok(()) };
     let task = resolve::task(&state.seen_by(grant), subject)?;
     // A node would look for any other name among all of its containers.
@@ -179,9 +190,36 @@ pub(super) fn check_task(
         return Err(Status::not_found("a user names a container by the whole ID of its task"));
     }
     let what = match task.container.privilege() {
-        _ if !grant.allows(right, state.stack_of(&task)) => format!("do that to {}", task.name()),
+        _ if !grant.allows(right, state.stack_of(&task)) => {
+            let stack = state.stack_of(&task).unwrap_or_default();
+            let hint = format!(
+                "an administrator can allow it: weft user update NAME {} {stack}",
+                right.flag()
+            );
+            return Err(refused(&Rejected::NotGranted {
+                what: format!("do that to {}", task.name()),
+                hint,
+            }));
+        }
         Some(what) => format!("enter or stop {}, because it may {what}", task.name()),
         None => return Ok(()),
     };
     Err(refused(&Rejected::NotGranted { what, hint: "ask an administrator".to_owned() }))
+}
+
+/// `ids` is empty for a request that could not be read, and for one about the node itself.
+fn check_ids(grant: &Grant, state: &State, ids: &str) -> Result<(), Status> {
+    let may_read = |id: &str| {
+        let service = id.parse().ok().and_then(|id| state.service(id));
+        let task = id.parse().ok().and_then(|id| state.task(id));
+        let stack = service
+            .and_then(|service| stack::name(&service.spec.labels))
+            .or_else(|| state.stack_of(task?));
+        grant.allows(weft_model::team::Right::Read, stack)
+    };
+    if ids.split(',').all(may_read) {
+        return Ok(());
+    }
+    let what = "see the figures of nodes and other stacks".to_owned();
+    Err(refused(&Rejected::NotGranted { what, hint: "only an administrator may".to_owned() }))
 }

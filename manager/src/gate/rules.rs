@@ -93,6 +93,8 @@ pub enum Users {
     With(Right),
     /// This right on the task that the request names.
     OnTask(Right),
+    /// The right to read each service and task whose ID the request has.
+    OnIds,
 }
 
 impl Rule {
@@ -104,6 +106,7 @@ impl Rule {
     pub fn admits(&self, caller: &Caller) -> bool {
         match (caller.grant(), self.users) {
             (Some(grant), With(right) | OnTask(right)) => grant.stacks(right).next().is_some(),
+            (Some(_), Users::OnIds) => true,
             _ => self.callers.admit(caller),
         }
     }
@@ -280,7 +283,7 @@ pub const RULES: &[Rule] = &[
     call("/weft.v1.RuntimeService/Update", Callers::API, Named),
     call("/weft.v1.RuntimeService/Top", Callers::API, Named),
     call("/weft.v1.RuntimeService/Stats", Callers::READ, Named),
-    call("/weft.v1.RuntimeService/History", Callers::READ, Named),
+    call("/weft.v1.RuntimeService/History", Callers::READ, Named).open(Users::OnIds),
     call("/weft.v1.RuntimeService/StatPath", Callers::API, Named).open(OnTask(Exec)),
     stream("/weft.v1.RuntimeService/CopyFrom", Callers::API, Named).open(OnTask(Exec)),
     stream("/weft.v1.RuntimeService/CopyTo", Callers::API, Named).open(OnTask(Exec)),
@@ -311,7 +314,7 @@ pub const RULES: &[Rule] = &[
     stream("/weft.v1.ImageService/Save", Callers::API, Named),
     call("/weft.v1.ImageService/Login", Callers::API, Named),
     call("/weft.v1.ServiceImageService/Resolve", Callers::API, Manager).open(With(Deploy)),
-    call("/weft.v1.ServiceImageService/ListVolumes", Callers::API, Manager),
+    call("/weft.v1.ServiceImageService/ListVolumes", Callers::API, Manager).open(With(Deploy)),
     call("/weft.v1.ImageDirectoryService/Sources", Callers::NODE, Leader),
     call("/weft.v1.ImageDirectoryService/Search", Callers::NODE, Manager),
     call("/weft.v1.ImageDirectoryService/Pinned", Callers::NODE, Leader),

@@ -1,6 +1,7 @@
 //! Users, the audit record, alerts and routine work.
 
 mod guides;
+mod owners;
 mod rotation;
 mod table;
 

@@ -26,14 +26,16 @@ pub(super) async fn table(page: &mut Draft<'_>, nodes: Vec<&Node>) {
     let answers = page.source.links(ids, measure).await;
     let Some(answers) = page.loaded(answers) else { return };
     let mut all = Vec::new();
+    let mut unknown = std::collections::BTreeMap::<_, Vec<&str>>::new();
     for node in nodes {
         match answers.get(&node.id) {
             Some(Ok(peers)) => all.extend(peers.iter().map(|peer| (node, peer))),
-            Some(Err(why)) => {
-                page.note(format!("The links of {} are unknown: {why}", node.hostname))
-            }
+            Some(Err(why)) => unknown.entry(why).or_default().push(&node.hostname),
             None => {}
         }
+    }
+    for (why, names) in unknown {
+        page.note(format!("The links of {} are unknown: {why}", names.join(", ")));
     }
     // Without a probe, a link that was never used has no path either.
     let is_broken = |path, probed| path == LinkPath::None && (measure || probed);

@@ -215,7 +215,7 @@ fn call_all(lab: &Lab, key: &str, names: &[String]) -> [BTreeSet<String>; 2] {
     })
 }
 
-fn cluster(name: &str) -> (Lab, impl Sized + use<>, String) {
+pub(super) fn cluster(name: &str) -> (Lab, impl Sized + use<>, String) {
     let lab = Lab::new(name, 2);
     lab.hosts().for_each(|it| it.start_with(&["--insecure-registry", "10.99.0.254:5000"]));
     lab.hosts().for_each(|it| it.wait_until_ready());

@@ -1,0 +1,160 @@
+//! Volumes, names and limits keep their owner, whoever comes second.
+
+use std::fs;
+
+use serde_json::{Value, json};
+use weft_tests::{Lab, Output, TIMEOUT, eventually, weft_binary};
+
+use super::table::cluster;
+
+/// Types commands with a key.
+struct Deployer<'a> {
+    lab: &'a Lab,
+    image: &'a str,
+    key: String,
+}
+
+impl<'a> Deployer<'a> {
+    fn new(lab: &'a Lab, image: &'a str, user: &str) -> Self {
+        Self { lab, image, key: lab.host(1).cli(&format!("user add --key {user}")).ok() }
+    }
+
+    fn cli(&self, line: &str) -> Output {
+        let dir = self.lab.dir().display();
+        self.lab.outside(&format!(
+            "cd {dir}; HOME=$PWD WEFT_KEY='{}' {} {line}",
+            self.key,
+            weft_binary().display()
+        ))
+    }
+
+    /// Deploys servers that answer with their host names.
+    fn deploy(&self, stack: &str, mut file: Value) -> Output {
+        for service in file["services"].as_object_mut().expect("a map").values_mut() {
+            service["image"] = json!(self.image);
+            service["command"] = json!("peer serve 80");
+            service["stop_grace_period"] = json!("0s");
+            service["deploy"] = json!({ "update_config": { "monitor": "100ms" } });
+        }
+        fs::write(self.lab.dir().join("compose.yml"), file.to_string())
+            .expect("the lab is writable");
+        self.cli(&format!("stack deploy -q -c compose.yml {stack}"))
+    }
+}
+
+fn with_volume(services: &[&str], volume: &str) -> Value {
+    let service = |name: &&str| {
+        (
+            name.to_string(),
+            json!({ "volumes": [format!("{volume}:/d")], "environment": { "NAME": name } }),
+        )
+    };
+    json!({ "services": Value::from_iter(services.iter().map(service)), "volumes": { volume: {} } })
+}
+
+#[test]
+fn a_second_writer_is_refused_unless_it_is_meant() {
+    let lab = Lab::cluster("second-writer", 1, 0);
+    let image = lab.image();
+    let admin = Deployer::new(&lab, &image, "boss --admin");
+    admin.deploy("shop", with_volume(&["db"], "data")).ok();
+    admin.deploy("shop", with_volume(&["postgres"], "data")).refused(1, &["beside shop_db"]);
+    admin.cli("compose -p shop up").refused(1, &["beside shop_db"]);
+    let alone = |flags: &str| {
+        admin.cli(&format!(
+            "service create -d --mount src=shop_data,dst=/d{flags} {image} sleep 999"
+        ))
+    };
+    alone(" --name third").refused(1, &["beside shop_db", "shared=true"]);
+    alone(",readonly --name reader").ok();
+    alone(",shared=true --name helper").ok();
+
+    admin.cli("service scale -d shop_db=0").ok();
+    admin.deploy("shop", with_volume(&["postgres"], "data")).ok();
+    for line in ["service scale shop_db=1", "service rollback shop_db", "stack rollback shop"] {
+        admin.cli(line).refused(1, &["beside shop_postgres"]);
+    }
+
+    lab.host(1).stop();
+    lab.host(1).start_with(&["--compatibility", "0.4"]);
+    let scaled = eventually("the setting counts", TIMEOUT, || {
+        let output = admin.cli("service scale -d shop_db=1");
+        output.text().map(|_| output.stderr)
+    });
+    assert!(scaled.contains("both write"), "{scaled}");
+    assert!(admin.cli("top").stdout.contains("not deployed together"));
+    admin.deploy("shop", with_volume(&["db", "postgres"], "data")).ok();
+    assert!(!admin.cli("top").stdout.contains("not deployed together"));
+}
+
+#[test]
+fn a_user_gets_neither_the_volume_nor_the_name_of_a_later_stack() {
+    let (lab, _registry, image) = cluster("later-stack");
+    let admin = Deployer::new(&lab, &image, "boss --admin");
+    let user = Deployer::new(&lab, &image, "dev --managers --deploy shop");
+    let mut file = with_volume(&["web"], "admin_data");
+    file["services"]["web"]["networks"] = json!({ "default": { "aliases": ["wiki_web"] } });
+    file["services"]["web"]["hostname"] = json!("of-user");
+    user.deploy("shop", file).ok();
+    let second = || admin.deploy("--plan shop_admin", with_volume(&["db"], "data"));
+    second().refused(1, &["belongs to the stack shop"]);
+
+    admin.deploy("wiki", json!({ "services": { "web": { "hostname": "of-admin" } } })).ok();
+    lab.serve(
+        "proxy",
+        &["--network=shop_default", "--network=wiki_default", "--constraint=node.hostname==n1"],
+    );
+    let answer = |name| {
+        lab.host(1).container("proxy").eventually("it answers", 30, |proxy| proxy.tcp(name, 80))
+    };
+    assert!(answer("wiki_web").contains("of-admin") && answer("shop_web").contains("of-user"));
+
+    user.cli("service rm shop_web").ok();
+    eventually("the volume itself has its owner", TIMEOUT, || {
+        second().text().err().ok_or("accepted".to_owned())
+    });
+}
+
+#[test]
+fn one_file_means_the_same_to_a_key_and_an_administrator() {
+    let (lab, _registry, image) = cluster("two-deployers");
+    let admin = Deployer::new(&lab, &image, "boss --admin");
+    let user =
+        Deployer::new(&lab, &image, "ci --managers --deploy shop --use network/common,host/2377");
+    admin.cli("network create -d overlay common").ok();
+    lab.hosts().for_each(|host| drop(host.cli("volume create shop_data").ok()));
+    let file = |version: &str| {
+        let mut file = with_volume(&["db"], "data");
+        file["services"]["db"]["environment"]["VERSION"] = json!(version);
+        file["networks"] = json!({ "default": { "external": true, "name": "common" } });
+        file
+    };
+    admin.deploy("shop", file("1")).ok();
+    let plan = user.deploy("--plan shop", file("2"));
+    assert!(plan.stderr.contains("gets the limits of users"), "{plan}");
+    user.deploy("shop", file("2")).ok();
+    admin.deploy("shop", file("2")).prints(&["No changes"]);
+    admin.deploy("shop", file("3")).ok();
+    user.deploy("shop", file("3")).prints(&["No changes"]);
+
+    lab.serve("other", &["--network=common"]);
+    let reaches =
+        |from: &str, to: &str| admin.cli(&format!("exec {from} nc -w 2 {to} -e true")).text();
+    for (from, to) in [("shop_db", "db 80"), ("other", "shop_db 80"), ("shop_db", "10.99.0.1 2377")]
+    {
+        eventually(to, TIMEOUT, || reaches(from, to));
+    }
+    assert!(reaches("other", "db 80").is_err());
+
+    for line in [
+        "compose -p shop up --plan --pull always",
+        "service stats --no-stream",
+        "user inspect ci",
+        "secret create shop_token compose.yml",
+    ] {
+        let output = user.cli(line);
+        assert!(output.code == 0 && !output.stderr.contains("lack"), "{output}");
+    }
+    user.cli("events").refused(1, &["lacks the right --admin"]);
+    user.cli("exec shop_db true").refused(125, &["weft user update ci --exec"]);
+}
