@@ -1,6 +1,11 @@
 //! Connection to a daemon, with retries while the cluster has no leader.
 
-use std::{future::Future, path::Path, sync::Arc, time::Duration};
+use std::{
+    future::Future,
+    path::Path,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use tokio::{net::UnixStream, time::Instant};
 use tonic::{
@@ -8,9 +13,13 @@ use tonic::{
     transport::Channel,
 };
 use weft_proto::{
-    convert::status::{is_no_quorum, is_outcome_unknown, place_of, relayed},
+    convert::{
+        access,
+        status::{is_no_quorum, is_outcome_unknown, place_of, relayed},
+    },
     v1::{
-        agent_service_client::AgentServiceClient, alert_service_client::AlertServiceClient,
+        AccessChange, agent_service_client::AgentServiceClient,
+        alert_service_client::AlertServiceClient,
         attachment_service_client::AttachmentServiceClient,
         audit_service_client::AuditServiceClient, binding_service_client::BindingServiceClient,
         cluster_service_client::ClusterServiceClient,
@@ -62,6 +71,8 @@ pub struct Client {
     typed: Option<String>,
     options: Arc<ConnectOptions>,
     target: TargetNode,
+    /// Shared by all clones; `None` unless somebody takes them.
+    access_changes: Option<Arc<Mutex<Vec<AccessChange>>>>,
 }
 
 /// Calls a method with [`Client::retry`]: `retry!(client, nodes.get(request))`.
@@ -214,6 +225,7 @@ impl Client {
             channel,
             connection: Arc::new(connection.clone()),
             typed: None,
+            access_changes: None,
             options: Arc::new(options.clone()),
             target: TargetNode { node, ..TargetNode::default() },
         })
@@ -235,6 +247,19 @@ impl Client {
     /// Returns whether the connected manager takes the place of the host that was asked for.
     pub fn stands_in(&self) -> bool {
         self.target.home != Home::Connected
+    }
+
+    /// Returns a client that collects what the calls of [`Self::retry`] open and close.
+    #[must_use]
+    pub fn watching_access(&self) -> Self {
+        Self { access_changes: Some(Arc::default()), ..self.clone() }
+    }
+
+    pub fn take_access_changes(&self) -> Vec<AccessChange> {
+        let take = |changes: &Mutex<_>| {
+            std::mem::take(&mut *changes.lock().expect("lock is not poisoned"))
+        };
+        self.access_changes.as_deref().map(take).unwrap_or_default()
     }
 
     /// Returns the URI of the connected daemon.
@@ -279,6 +304,7 @@ impl Client {
             channel,
             connection: Arc::new(Connection::new(host)),
             typed: None,
+            access_changes: None,
             options: Arc::default(),
             target: TargetNode::default(),
         }
@@ -308,7 +334,15 @@ impl Client {
         let mut unknown = false;
         loop {
             match call().await {
-                Ok(answer) => return Ok(answer.into_inner()),
+                Ok(answer) => {
+                    if let Some(changes) = &self.access_changes {
+                        changes
+                            .lock()
+                            .expect("lock is not poisoned")
+                            .extend(access::of_answer(answer.metadata()));
+                    }
+                    return Ok(answer.into_inner());
+                }
                 Err(status)
                     if unknown && (status.code() != Code::Unavailable || is_no_quorum(&status)) =>
                 {

@@ -217,7 +217,16 @@ fn regained_access(state: &State) -> Vec<String> {
     let of_credentials = holders.into_iter().map(|(kind, names)| {
         warning(kind, &format!(" {}: weft cluster credentials", Vec::from_iter(names).join(", ")))
     });
+    // The lost state is not there to compare with.
+    let restrictions = state.services().next().map(|_| {
+let open = state.routes().filter(|(_, route)| !route.is_guarded()).map(|(_, route)| format!("route {route}"));
+let unruled = state.services().filter(|service| !service.spec.rules.is_enforced()).map(|service| service.spec.name.clone());
+let names = Vec::from_iter(open.chain(unruled));
+let names = if names.is_empty() { String::new() } else { format!("; without rules: {:.500}", names.join(", ")) };
+format!("rules, policies and restrictions of routes are those of the backup, which opens what was closed since{names}")
+});
     of_credentials
+        .chain(restrictions)
         .chain((state.nodes().count() > 1).then(|| warning("node", ": weft node ls")))
         .collect()
 }

@@ -15,6 +15,7 @@ mod devices;
 mod external;
 mod faults;
 mod flows;
+mod guards;
 mod image_directory;
 mod image_pins;
 pub mod join;

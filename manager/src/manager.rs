@@ -227,6 +227,12 @@ impl Manager {
         Self { actor, ..self.clone() }
     }
 
+    /// Returns what the decision of this call has opened.
+    pub(crate) fn openings(&self) -> Vec<String> {
+        let change = self.actor.as_ref().and_then(|actor| actor.access.load_full());
+        change.map(|change| change.notices.clone()).unwrap_or_default()
+    }
+
     /// Adds the images with these configurations to the grant of a user, for one request.
     pub(crate) fn having_images(&self, configs: &[Vec<u8>]) -> Self {
         self.acting_for(self.actor.as_ref().map(|actor| {

@@ -171,6 +171,9 @@ pub enum UpdateKind {
     Resume,
     /// An update of a spec that is still held back. The spec that serves stays the previous one.
     Supersede,
+    /// Like `Supersede`, for a change that takes rules away. The previous spec loses them too, because
+    /// its tasks still serve.
+    Restrict,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

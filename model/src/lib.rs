@@ -5,6 +5,7 @@
 //! iterates over no unordered map. Time and identifiers come with the commands.
 #![forbid(unsafe_code)]
 
+pub mod access;
 pub mod acme;
 pub mod assignments;
 mod backoff;

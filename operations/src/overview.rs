@@ -265,7 +265,7 @@ fn node_problem(node: &v1::Node) -> Option<Problem> {
     let name = &node.hostname;
     let votes =
         |it: &v1::ManagerStatus| it.voter && it.reachability() == v1::Reachability::Reachable;
-    let text = if node.state() != v1::NodeState::Ready {
+    let mut text = if node.state() != v1::NodeState::Ready {
         let since = node.state_since.as_ref().and_then(time::timestamp);
         let span = since.map(|since| time::human(Timestamp::now().duration_since(since).as_secs()));
         let span = span.map(|span| format!(" for {}", span.to_lowercase())).unwrap_or_default();
@@ -274,8 +274,13 @@ fn node_problem(node: &v1::Node) -> Option<Problem> {
         format!("manager {name} does not vote")
     } else if node.disk_full {
         return full_disk(node);
+    } else if !node.unenforced.is_empty() {
+        format!("node {name} is behind")
     } else {
         return None;
     };
+    if !node.unenforced.is_empty() {
+        text += &format!("; {}", node.unenforced);
+    }
     Some(Problem { text, hint: format!("on {name}: weft doctor") })
 }

@@ -4,6 +4,7 @@
 //! Requests are parsed into the model's types, so that all code behind this point works with valid
 //! values. Answers are complete, so that clients need no second request.
 
+pub mod access;
 pub mod cluster;
 pub mod container;
 mod credentials;

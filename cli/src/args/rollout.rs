@@ -76,3 +76,14 @@ pub struct WaitArgs {
     #[arg(short, long)]
     pub quiet: bool,
 }
+
+/// What a rollback does with restrictions that the earlier release lacks.
+#[derive(Debug, Clone, Copy, Default, Args)]
+pub struct RestrictionArgs {
+    /// Keep the present rules and restrictions of routes where the earlier ones allow more
+    #[arg(long)]
+    pub keep_restrictions: bool,
+    /// Do not ask at a terminal before access is opened
+    #[arg(short, long)]
+    pub yes: bool,
+}

@@ -440,6 +440,8 @@ pub struct ServiceScaleArgs {
 pub struct ServiceRollbackArgs {
     pub service: String,
     #[command(flatten)]
+    pub restrictions: super::rollout::RestrictionArgs,
+    #[command(flatten)]
     pub wait: WaitArgs,
 }
 

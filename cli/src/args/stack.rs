@@ -125,6 +125,8 @@ pub struct StackRollbackArgs {
     /// Number of the release [default: the last earlier one that has not failed]
     #[arg(value_parser = clap::value_parser!(u64).range(1..))]
     pub release: Option<u64>,
+    #[command(flatten)]
+    pub restrictions: super::rollout::RestrictionArgs,
     /// Show what would change, and change nothing
     #[arg(long, visible_alias = "dry-run")]
     pub plan: bool,

@@ -14,18 +14,17 @@ use std::{collections::BTreeMap, time::Duration};
 use futures::StreamExt as _;
 use tokio::time::{Instant, timeout_at};
 use tonic::{Code, Status, Streaming};
+pub use track::{Goal, Target};
 use weft_client::{Client, pages};
 use weft_docker_types::text::escape::{one_line, what};
 use weft_model::{spec::ROOTFS, stack};
 use weft_proto::v1::{self, watch_response::Object};
 
-pub use track::{Goal, Target};
-
 use self::{
     draw::{Printer, Unit},
     track::{Tracker, Verdict, View},
 };
-use super::{Context, MAX_PARALLEL, schedule, unnamed_volumes};
+use super::{Context, MAX_PARALLEL, guards, schedule, unnamed_volumes};
 use crate::error::{CliError, Result};
 
 /// How long all tasks must run before the services count as stable. A command that fails at once
@@ -54,7 +53,7 @@ pub async fn wait(
     }
     targets.retain(|target| target.scheduled().is_none());
     if targets.is_empty() {
-        return Ok(());
+        return guards::settle(client, guards::Wait::ForNodes, context).await;
     }
     let unit = if targets.len() == 1 { Unit::Tasks } else { Unit::Services };
     let mut printer = Printer::new(unit, context.terminal.err, quiet);
@@ -333,7 +332,13 @@ impl Waiter<'_> {
         let (failed, converged): (Vec<_>, Vec<_>) =
             self.services.iter().partition(|it| it.has_failed());
         let is_paused = |it: &&Followed| it.tracker.has_ended_in(v1::UpdateState::Paused);
-        if failed.is_empty() && !converged.iter().any(is_paused) {
+        let enforced = guards::settle(self.client, guards::Wait::ForNodes, context).await;
+        for followed in self.services.iter().filter(|followed| is_paused(followed)) {
+            for hazard in &followed.tracker.service().hazards {
+                super::notices::warn_once(&format!("{}; {}", hazard.reason, hazard.hint), context)?;
+            }
+        }
+        if enforced.is_ok() && failed.is_empty() && !converged.iter().any(is_paused) {
             let text = match &converged[..] {
                 [only] if only.tracker.is_job() => "job complete".to_owned(),
                 [_] => "verify: Service converged".to_owned(),
@@ -360,7 +365,7 @@ impl Waiter<'_> {
             context,
         )
         .await?;
-        let mut last = None;
+        let mut last = enforced.err();
         for followed in failed {
             let Verdict::Failed { why, hint } = followed.view.verdict.clone() else { continue };
             let what = what("service", followed.tracker.target().name());

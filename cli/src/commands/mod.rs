@@ -26,6 +26,7 @@ pub mod events;
 pub mod exec;
 pub mod fault;
 mod flows;
+mod guards;
 pub mod health;
 pub mod image;
 pub mod import;
@@ -172,6 +173,12 @@ impl Context<'_> {
 }
 
 pub async fn run(client: &Client, command: Command, context: &mut Context<'_>) -> Result {
+    let client = &client.watching_access();
+    // The commands that have --detach wait by themselves.
+    let wait = match command {
+        Command::Policy(_) | Command::Cluster(_) => guards::Wait::ForNodes,
+        _ => guards::Wait::No,
+    };
     let result = match command {
         Command::Cluster(command) => Box::pin(cluster::run(client, command, context)).await,
         Command::Node(command) => node::run(client, command, context).await,
@@ -230,7 +237,8 @@ pub async fn run(client: &Client, command: Command, context: &mut Context<'_>) -
             Err(CliError::refused("weft", "this command does not use a daemon connection"))
         }
     };
-    result.and(notices::release(context))
+    let settled = guards::settle(client, wait, context).await;
+    result.and(settled).and(notices::release(context))
 }
 
 async fn container_verb(client: &Client, verb: Verb, context: &mut Context<'_>) -> Result {

@@ -11,16 +11,22 @@ use crate::error::Result;
 #[derive(Default)]
 pub struct Warnings {
     losses: BTreeSet<String>,
+    given: BTreeSet<String>,
     held: Option<Vec<String>>,
 }
 
 pub fn warn(text: &str, context: &mut Context<'_>) -> Result {
+    context.warnings.given.insert(text.to_owned());
     match &mut context.warnings.held {
         _ if context.warnings.losses.contains(text) => {}
         Some(held) => held.push(text.to_owned()),
         None => print(text, context)?,
     }
     Ok(())
+}
+
+pub(super) fn warn_once(text: &str, context: &mut Context<'_>) -> Result {
+    if context.warnings.given.contains(text) { Ok(()) } else { warn(text, context) }
 }
 
 pub(super) fn warn_of_loss(mut texts: Vec<String>, context: &mut Context<'_>) -> Result {

@@ -80,7 +80,9 @@ impl Matching {
             let answer = if local {
                 client.local_networks().remove(request).await
             } else {
-                client.networks().remove(request).await
+                weft_client::retry!(client, networks.remove(request))
+                    .await
+                    .map(tonic::Response::new)
             };
             removed.extend(unless_used(answer)?.map(|_| spec.name));
         }

@@ -17,7 +17,7 @@ use weft_proto::v1;
 use super::{
     Context, MAX_PARALLEL,
     converge::{self, Goal, Target},
-    details,
+    details, guards,
     notices::{print_notices, warn},
     route_traffic, service, style,
 };
@@ -100,6 +100,7 @@ async fn create(client: &Client, args: RouteCreateArgs, context: &mut Context<'_
         let targets = vec![Target::new(service, Some(&before), Goal::Converge)];
         converge::wait(client, targets, false, context).await?;
     }
+    guards::settle(client, guards::Wait::ForNodes, context).await?;
     print_readiness(client, "route create", [&spec], context).await
 }
 

@@ -391,7 +391,11 @@ async fn update(client: &Client, args: &ServiceUpdateArgs, context: &mut Context
         if args.changes != ServiceChanges::default() {
             return Err(CliError::usage("--rollback", "cannot be combined with other changes"));
         }
-        let args = ServiceRollbackArgs { service: args.service.clone(), wait: args.wait };
+        let args = ServiceRollbackArgs {
+            service: args.service.clone(),
+            restrictions: Default::default(),
+            wait: args.wait,
+        };
         return rollback(client, &args, context).await;
     }
     let changes = &args.changes;
@@ -486,10 +490,17 @@ async fn rollback(
     if let Some(previous) = &before.previous_spec {
         warn_of_unnamed(client, &before, previous, context).await?;
     }
-    let request =
-        v1::RollbackServiceRequest { service: before.id.clone(), request_id: request_id() };
-    let answer =
-        call!(client, &what("service rollback", &args.service), services.rollback(request))?;
+    let send = async |refuse_if_opens| {
+        let request = v1::RollbackServiceRequest {
+            service: before.id.clone(),
+            keep_restrictions: args.restrictions.keep_restrictions,
+            refuse_if_opens,
+            request_id: request_id(),
+        };
+        retry!(client, services.rollback(request)).await
+    };
+    let what = what("service rollback", &args.service);
+    let answer = super::guards::roll_back(client, &what, args.restrictions, send, context).await?;
     context.line(&args.service)?;
     let after = answer.service.unwrap_or_default();
     wait_converged(client, after, Some(&before), Goal::Rollback, args.wait, context).await

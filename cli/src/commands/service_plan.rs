@@ -25,7 +25,8 @@ pub(super) async fn print(
         context.line("No changes to the spec.")?;
     }
     let mut lines = plan.changes.iter().map(change).chain(cost(&plan));
-    lines.try_for_each(|line| context.line(&one_line(&line)))
+    lines.try_for_each(|line| context.line(&one_line(&line)))?;
+    super::notices::print_notices(&plan.notices, context)
 }
 
 pub fn change(change: &v1::plan_update_response::Change) -> String {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use weft_model::{
-    Command, Service, State, Task, Time,
+    Command, Service, State, Task, Time, access,
     command::UpdateKind,
     object::{UpdateState, UpdateStatus},
     spec::FailureAction,
@@ -88,10 +88,13 @@ fn roll_back(draft: &mut Draft, service: &Service, cause: &str) -> bool {
     let former = service.previous.clone().filter(|previous| {
         service.release_on_trial().is_some() && !previous.makes_same_tasks(&service.spec)
     });
+    let before = draft.state().clone();
     if let Some(mut spec) = former
         && crate::volumes::writers::claim_again(draft.state(), Arc::make_mut(&mut spec)).is_ok()
         && let Ok(vips) = draft.state().choose_vips(&spec, &service.vips)
     {
+        // A rule may be why the release has failed, but a visitor who is kept out is not.
+        access::keep_route_restrictions(Arc::make_mut(&mut spec), &service.spec);
         let (expect, kind) = (Some(service.meta.version), UpdateKind::Rollback);
         draft.decide(Command::UpdateService { id: service.id, expect, spec, vips, kind });
     }
@@ -100,10 +103,15 @@ fn roll_back(draft: &mut Draft, service: &Service, cause: &str) -> bool {
     let Some((status, next)) = next.and_then(|it| Some((it.update.clone()?, it.clone()))) else {
         return false;
     };
+    let opened = String::from_iter(
+        access::openings(&before, draft.state())
+            .iter()
+            .map(|opening| format!("; {}", opening.notice())),
+    );
     set_status(
         draft,
         &next,
-        UpdateStatus { message: format!("{ROLLING_BACK}: {cause}"), ..status },
+        UpdateStatus { message: format!("{ROLLING_BACK}: {cause}{opened}"), ..status },
     );
     true
 }

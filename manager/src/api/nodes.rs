@@ -44,7 +44,10 @@ impl NodeService for Api {
             wanted,
             |node| node.id.to_string(),
             (*page_size, page_token),
-            |node| shown(&state, node, &status),
+            |node| weft_proto::v1::Node {
+                unenforced: super::guards::unenforced(&manager, &state, node).unwrap_or_default(),
+                ..shown(&state, node, &status)
+            },
         )?;
         Ok(Response::new(ListNodesResponse { nodes, next_page_token }))
     }

@@ -25,7 +25,11 @@ pub(super) fn of(
     let after = resolve::service(&next, &before.id.to_string())?;
     let cost = forecast::of(&next, &after, &mut SeededIds::new(rand::random()));
     let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
+    let mut notices = super::guards::notices(state, &next);
+    notices.extend(weft_model::access::unmatched_rules(&next, &after.spec));
+    notices.extend(after.spec.new_limits(Some(&before.spec)));
     Ok(v1::PlanUpdateResponse {
+        notices,
         changes: changes(state, &before.spec, &after.spec),
         replaced_tasks: count(cost.replaced),
         added_tasks: count(cost.added),

@@ -51,6 +51,15 @@ impl PolicyService for Api {
         Ok(Response::new(v1::ListPoliciesResponse { policies }))
     }
 
+    async fn enforcement(
+        &self,
+        request: Request<v1::EnforcementRequest>,
+    ) -> Answer<v1::EnforcementResponse> {
+        let manager = self.manager()?;
+        let state = manager.current().await?;
+        Ok(Response::new(super::guards::enforcement(&manager, &state, request.get_ref())))
+    }
+
     async fn remove(
         &self,
         request: Request<v1::RemovePolicyRequest>,

@@ -43,7 +43,7 @@ impl RouteService for Api {
             manager.decide_all(named(&request)?, choice).await?.unwrap_or_default();
         let state = manager.view();
         let (owner, route) = find(&state, &spec.name)?;
-        let mut service = services::changed(&state, &owner.id.to_string())?;
+        let mut service = services::changed(&manager, &state, &owner.id.to_string())?;
         service.notices.extend(terms.filter(|_| route.tls == RouteTls::Acme));
         service.notices.extend(firewalls);
         let route = View::of(&state, manager.core.clock.now()).to_wire(owner, route);

@@ -13,10 +13,10 @@ use weft_manager_controller::{
     volumes::{notices, writers},
 };
 use weft_model::{
-    Command, Service, ServiceId, State, Task,
+    Command, Service, ServiceId, State, Task, access,
     command::UpdateKind,
     object::{StackRelease, UpdateState},
-    spec::{Field, Invalid, ServicePort, ServiceSpec},
+    spec::{Field, Invalid, ServicePort, ServiceSpec, rules::NetworkRules},
 };
 use weft_proto::{
     convert::{
@@ -54,7 +54,7 @@ impl ServiceService for Api {
             Ok(command)
         };
         let (id, state) = manager.decide(name, choice).await?;
-        Ok(Response::new(CreateServiceResponse { service: Some(changed(&state, &id)?) }))
+        Ok(Response::new(CreateServiceResponse { service: Some(changed(&manager, &state, &id)?) }))
     }
 
     async fn list(&self, request: Request<ListServicesRequest>) -> Answer<ListServicesResponse> {
@@ -111,7 +111,7 @@ impl ServiceService for Api {
             manager.decide_all(name, with_pause).await?;
             (request.service.clone(), manager.view())
         };
-        Ok(Response::new(UpdateServiceResponse { service: Some(changed(&state, &id)?) }))
+        Ok(Response::new(UpdateServiceResponse { service: Some(changed(&manager, &state, &id)?) }))
     }
 
     async fn plan_update(
@@ -131,7 +131,8 @@ impl ServiceService for Api {
     ) -> Answer<RollbackServiceResponse> {
         let manager = self.manager()?;
         let name = named(request.get_ref())?;
-        let RollbackServiceRequest { service, .. } = request.into_inner();
+        let RollbackServiceRequest { service, keep_restrictions, refuse_if_opens, .. } =
+            request.into_inner();
         let choice = |state: &State, _: &mut dyn IdSource| {
             let service = resolve::service(state, &service)?;
             let previous = service.previous.as_deref().ok_or_else(|| {
@@ -140,12 +141,24 @@ impl ServiceService for Api {
             })?;
             let version = Some(service.meta.version);
             let mut previous = previous.clone();
+            if keep_restrictions {
+                state.keep_confined(&mut previous);
+            }
             state.confine(&mut previous);
             writers::claim_again(state, &mut previous).map_err(|error| refused(&error))?;
-            update(state, &service, previous, version, UpdateKind::Rollback)
+            if keep_restrictions {
+                access::keep_restrictions(&mut previous, &service.spec);
+            }
+            let command = update(state, &service, previous, version, UpdateKind::Rollback)?;
+            if keep_restrictions || refuse_if_opens {
+                super::guards::refuse_openings(state, &plan::applied(state, command.clone())?)?;
+            }
+            Ok(command)
         };
         let (id, state) = manager.decide(name, choice).await?;
-        Ok(Response::new(RollbackServiceResponse { service: Some(changed(&state, &id)?) }))
+        Ok(Response::new(RollbackServiceResponse {
+            service: Some(changed(&manager, &state, &id)?),
+        }))
     }
 
     async fn run(&self, request: Request<v1::RunServiceRequest>) -> Answer<v1::RunServiceResponse> {
@@ -180,6 +193,7 @@ impl ServiceService for Api {
             Ok(Command::RemoveService { id: service.id })
         };
         let (service_id, _) = manager.decide(name, choice).await?;
+        notices.extend(manager.openings());
         Ok(Response::new(RemoveServiceResponse { service_id, notices }))
     }
 
@@ -237,7 +251,12 @@ pub(super) fn requested_update(
     let expect = (request.version != 0).then_some(request.version);
     let kind = match resumes(state, service, &spec) {
         true => UpdateKind::Resume,
-        false if supersedes(state, service, &spec) => UpdateKind::Supersede,
+        false if supersedes(state, service, &spec) => {
+            let restricts = spec.makes_same_tasks(&service.spec)
+                && !access::wider(&spec.rules, &service.spec.rules).is_empty()
+                && state.supports(NetworkRules::RESTRICT_LEVEL);
+            if restricts { UpdateKind::Restrict } else { UpdateKind::Supersede }
+        }
         false => UpdateKind::Update,
     };
     update(state, service, spec, expect, kind)
@@ -278,9 +297,16 @@ fn resumes(state: &State, service: &Service, spec: &ServiceSpec) -> bool {
 }
 
 /// Converts a service for the answer to a change.
-pub(super) fn changed(state: &State, text: &str) -> Result<v1::Service, Status> {
+pub(super) fn changed(
+    manager: &crate::Manager,
+    state: &State,
+    text: &str,
+) -> Result<v1::Service, Status> {
     let service = resolve::service(state, text)?;
     let mut notices = notices::of_service(state, &service);
+    // Clients before 0.5.0 read no header.
+    notices.extend(manager.openings());
+    notices.extend(access::unmatched_rules(state, &service.spec));
     notices.extend(service.spec.new_limits(service.previous.as_deref()));
     notices.extend(weft_proto::convert::port::passed_firewalls(state, &service.spec.ports));
     notices.extend(weft_manager_controller::plain::notice(state, &service));

@@ -74,7 +74,11 @@ impl StackService for Api {
         let request = request.into_inner();
         let choice = |state: &State, ids: &mut dyn IdSource| {
             let mut draft = Draft::new(state);
-            let answer = draft.roll_back(&request, ids)?;
+            let mut answer = draft.roll_back(&request, ids)?;
+            if request.keep_restrictions || request.refuse_if_opens {
+                super::guards::refuse_openings(state, &draft.state)?;
+            }
+            answer.notices.extend(super::guards::notices(state, &draft.state));
             Ok((if request.plan { Vec::new() } else { draft.commands }, answer))
         };
         let answer = self.manager()?.decide_all(named(&request)?, choice).await?;
@@ -97,6 +101,7 @@ impl StackService for Api {
             if only.is_empty() && !state.stack_releases(stack).is_empty() {
                 draft.apply_silently(Command::ForgetReleases { stack: stack.clone() })?;
             }
+            draft.note_openings(state);
             Ok((draft.commands, answer(&draft.state, draft.changes)))
         };
         Ok(Response::new(match manager.decide_all(named(&request)?, choice).await? {
@@ -116,6 +121,7 @@ async fn decide(
         let mut draft = Draft::new(state);
         draft.as_release(request, |draft| draft.deploy(request, ids, allocated))?;
         draft.check_certificates(state, manager.core.clock.now())?;
+        draft.note_openings(state);
         let commands = if request.plan { Vec::new() } else { draft.commands };
         Ok((commands, (draft.state, draft.changes)))
     };
@@ -138,6 +144,19 @@ impl Draft {
         let id = self.apply_silently(command)?;
         self.changes.push(v1::StackChange { id, ..change });
         Ok(())
+    }
+
+    /// Adds what the draft opens to the change of that service, or else to the last one that is made.
+    fn note_openings(&mut self, before: &State) {
+        for opening in weft_model::access::openings(before, &self.state) {
+            let made =
+                self.changes.iter_mut().filter(|change| change.action() != StackAction::InUse);
+            if let Some(change) =
+                made.max_by_key(|change| change.kind == "service" && change.name == opening.service)
+            {
+                change.notices.push(opening.notice());
+            }
+        }
     }
 
     /// Returns the ID of the changed object.

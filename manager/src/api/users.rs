@@ -202,7 +202,7 @@ impl UserService for Api {
                 Ok(Command::PutUser { user: Arc::new(next) })
             };
             manager
-                .acting_for(Some(Arc::new(Actor { name: user.name.clone(), grant: None })))
+                .acting_for(Some(Arc::new(Actor::new(user.name.clone(), None))))
                 .decide(write, used)
                 .await?;
         }

@@ -58,6 +58,8 @@ struct Progress {
     level: u64,
     /// Revision that the node has applied.
     applied: u64,
+    /// Time since which the node has had assignments to apply, and has applied none.
+    waiting: Option<Instant>,
 }
 
 impl Progress {
@@ -162,6 +164,11 @@ impl Sessions {
         table.by_node.iter().map(|(node, entry)| (*node, entry.progress.done())).collect()
     }
 
+    /// Returns for how long a node has made no progress with the assignments that it was sent.
+    pub(crate) fn behind_for(&self, node: NodeId) -> Option<Duration> {
+        Some(self.table().by_node.get(&node)?.progress.waiting?.elapsed())
+    }
+
     /// Waits until a node has applied assignments.
     pub(crate) async fn progress(&self) {
         self.0.progress.notified().await;
@@ -194,6 +201,7 @@ impl Registered {
     pub(super) fn sent(&self, revision: u64) {
         self.change(|entry| {
             entry.progress.sent = revision;
+            entry.progress.waiting.get_or_insert_with(Instant::now);
             entry.progress.level = revision;
         });
     }
@@ -203,7 +211,11 @@ impl Registered {
     }
 
     pub(super) fn applied(&self, revision: u64) {
-        self.change(|entry| entry.progress.applied = entry.progress.applied.max(revision));
+        self.change(|entry| {
+            entry.progress.applied = entry.progress.applied.max(revision);
+            entry.progress.waiting =
+                (entry.progress.applied < entry.progress.sent).then(Instant::now);
+        });
     }
 
     /// Waits until the manager ends the session, and returns the reason.

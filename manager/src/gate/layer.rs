@@ -146,7 +146,17 @@ where
             let mut call = None;
             let response = match gate.authorize(request, &mut call).await {
                 Ok(Authorized { request, ending, actor }) => {
-                    ending_response(ACTOR.scope(actor, inner.call(request)).await?, ending)
+                    let mut response = ACTOR.scope(actor.clone(), inner.call(request)).await?;
+                    if let Some(change) = actor.and_then(|actor| actor.access.load_full())
+                        && let Some(manager) = gate.slot.load_full()
+                    {
+                        weft_proto::convert::access::attach(
+                            response.headers_mut(),
+                            &change,
+                            manager.view().revision(),
+                        );
+                    }
+                    ending_response(response, ending)
                 }
                 Err(response) => *response,
             };
@@ -291,7 +301,7 @@ impl AuthorizationLayer {
         if sender.origin.limited {
             request.extensions_mut().insert(Limited);
         }
-        let actor = person.map(|name| Arc::new(Actor { name, grant: caller.grant().cloned() }));
+        let actor = person.map(|name| Arc::new(Actor::new(name, caller.grant().cloned())));
         // These answers come from nodes, and not from the user's view of the state.
         let is_from_node = rule.path.ends_with("/Logs") || rule.path.contains("TaskContainer");
         if matches!(caller, Caller::Reader(_)) || caller.grant().is_some() && is_from_node {

@@ -180,6 +180,7 @@ pub const RULES: &[Rule] = &[
     call("/weft.v1.PolicyService/Create", Callers::API, Leader),
     call("/weft.v1.PolicyService/List", Callers::READ, Leader),
     call("/weft.v1.PolicyService/Remove", Callers::API, Leader),
+    call("/weft.v1.PolicyService/Enforcement", Callers::READ, Leader).open(With(Read)),
     call("/weft.v1.DeviceService/Add", Callers::API, Leader),
     call("/weft.v1.DeviceService/List", Callers::READ, Leader),
     call("/weft.v1.DeviceService/Get", Callers::READ, Leader),

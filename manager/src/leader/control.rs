@@ -5,10 +5,13 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 use tracing::warn;
 use weft_manager_controller as controller;
-use weft_model::{Command, Proposal, Time};
+use weft_model::{Command, Proposal, Time, team::Note};
 
 use super::RETRY;
-use crate::{shared::Core, store::ProposeError};
+use crate::{
+    shared::{Actor, Core},
+    store::ProposeError,
+};
 
 /// Maximum time between two runs, in case a wake-up time was computed wrongly.
 pub(super) const RESYNC: Duration = Duration::from_secs(30);
@@ -71,7 +74,12 @@ impl Planner {
 pub(super) async fn write(core: &Core, now: Time, commands: Vec<Command>) -> bool {
     let mut parts = vec![commands];
     while let Some(commands) = parts.pop() {
-        let proposal = Proposal { request: None, now, commands: commands.clone(), note: None };
+        let proposal = Proposal {
+            request: None,
+            now,
+            commands: commands.clone(),
+            note: note_of_rollbacks(core, &commands),
+        };
         match core.store.propose(proposal).await {
             Ok((_, outcome)) => {
                 // A refused command was overtaken by another change; the next run decides again.
@@ -92,4 +100,22 @@ pub(super) async fn write(core: &Core, now: Time, commands: Vec<Command>) -> boo
         }
     }
     true
+}
+
+/// Returns the record of the automatic rollbacks among the commands, if they open access.
+fn note_of_rollbacks(core: &Core, commands: &[Command]) -> Option<Arc<Note>> {
+    let commands = Vec::from_iter(
+        commands.iter().filter(|command| matches!(command, Command::UpdateService { .. })).cloned(),
+    );
+    commands.first()?;
+    let state = core.store.view();
+    let proposal = Proposal { request: None, now: state.now(), commands, note: None };
+    let (next, _) = state.attempt(&proposal).ok()?;
+    weft_model::access::openings(&state, &next).first()?;
+    Actor::note(
+        Some(&Actor::new("(automatic)".to_owned(), None)),
+        &state,
+        &next,
+        &proposal.commands,
+    )
 }

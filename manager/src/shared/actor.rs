@@ -6,11 +6,15 @@ use tonic::{Code, Status};
 use weft_manager_controller::ids::{IdSource, SeededIds};
 use weft_model::{
     Command, Digest, Named, Proposal, State,
-    team::{self, Grant, Note},
+    access::{self, Guard},
+    team::{self, Deed, Grant, Note, Right},
 };
-use weft_proto::convert::{
-    details,
-    status::{hinted, refused},
+use weft_proto::{
+    convert::{
+        details,
+        status::{hinted, refused},
+    },
+    v1,
 };
 
 use super::named::digest;
@@ -20,24 +24,59 @@ pub(crate) struct Actor {
     pub name: String,
     /// `None` for an administrator.
     pub grant: Option<Arc<Grant>>,
+    /// What the last decision of the call has opened and closed. The gate adds it to the answer.
+    pub access: Arc<arc_swap::ArcSwapOption<v1::AccessChange>>,
 }
 
 impl Actor {
-    pub(super) fn note(
+    pub(crate) fn new(name: String, grant: Option<Arc<Grant>>) -> Self {
+        Self { name, grant, access: Arc::default() }
+    }
+
+    /// Describes the commands that lead from one state to the next, for the audit record and the caller.
+    pub(crate) fn note(
         actor: Option<&Self>,
         state: &State,
+        next: &State,
         commands: &[Command],
     ) -> Option<Arc<Note>> {
-        let actor = actor.filter(|_| {
-            state.level() >= team::LEVEL
-                || state.manager_nodes().all(|it| {
-                    weft_model::schema::level_of(&it.description.engine_version) >= team::LEVEL
-                })
-        })?;
-        Some(Arc::new(Note {
-            actor: actor.name.clone(),
-            deeds: commands.iter().filter_map(|it| state.deed(it)).collect(),
-        }))
+        let actor = actor?;
+        let opened = access::openings(state, next);
+        let mut change = v1::AccessChange::default();
+        let mut deeds = state.deeds(commands);
+        for opening in opened {
+            tracing::info!(actor = actor.name, what = opening.text, "a change opens access");
+            if actor
+                .grant
+                .as_ref()
+                .is_none_or(|grant| grant.allows(Right::Read, Some(&opening.stack)))
+            {
+                change.notices.push(opening.notice());
+            }
+            deeds.push(Deed {
+                action: "access open".to_owned(),
+                object: opening.service,
+                stack: opening.stack,
+                detail: opening.text,
+            });
+        }
+        // The limits of users come with new tasks.
+        for closed in access::openings(next, state)
+            .into_iter()
+            .filter(|closed| closed.guard != Guard::Confinement)
+        {
+            let restricted = change.restricted.get_or_insert_default();
+            restricted.routes |= closed.guard.is_at_edge();
+            restricted.services.extend((!closed.guard.is_at_edge()).then_some(closed.service));
+            restricted.services.dedup();
+        }
+        actor.access.store((change != v1::AccessChange::default()).then(|| Arc::new(change)));
+
+        let is_understood = state.level() >= team::LEVEL
+            || state.manager_nodes().all(|node| {
+                weft_model::schema::level_of(&node.description.engine_version) >= team::LEVEL
+            });
+        is_understood.then(|| Arc::new(Note { actor: actor.name.clone(), deeds }))
     }
 
     /// A repeated request gets its result before any check, and so must be the user's own.

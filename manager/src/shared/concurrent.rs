@@ -57,9 +57,13 @@ impl Core {
         let claim = Claim(&self.in_flight, resources);
         let proposal =
             Proposal { request: None, now: self.clock.now(), commands: vec![command], note: None };
-        state.attempt(&proposal).ok()?;
+        let (next, _) = state.attempt(&proposal).ok()?;
         Some((
-            Proposal { request, note: Actor::note(actor, &state, &proposal.commands), ..proposal },
+            Proposal {
+                request,
+                note: Actor::note(actor, &state, &next, &proposal.commands),
+                ..proposal
+            },
             claim,
         ))
     }

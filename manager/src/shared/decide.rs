@@ -81,14 +81,11 @@ impl Core {
                 return Ok((String::new(), state));
             }
             let now = self.clock.now();
-            let proposal = Proposal {
-                request: name.clone(),
-                now,
-                note: Actor::note(actor, &state, &commands),
-                commands,
-            };
+            let mut proposal = Proposal { request: name.clone(), now, note: None, commands };
             // Do not log what the state refuses already.
-            state.attempt(&proposal).map_err(|error| refused(&error))?;
+            let (next, _) = state.attempt(&proposal).map_err(|error| refused(&error))?;
+            proposal.note = Actor::note(actor, &state, &next, &proposal.commands);
+            drop(next);
             match self.propose(proposal).await?.into_result() {
                 Ok(applied) => return Ok((applied.id, self.store.view())),
                 Err(rejected) => last = Some(rejected),
@@ -118,12 +115,10 @@ impl Core {
         if commands.is_empty() {
             return Ok((Outcome::default(), state));
         }
-        let proposal = Proposal {
-            request: name,
-            now: self.clock.now(),
-            note: Actor::note(actor, &state, &commands),
-            commands,
-        };
+        let mut proposal = Proposal { request: name, now: self.clock.now(), note: None, commands };
+        let mut next = State::clone(&state);
+        next.apply(state.revision() + 1, &proposal);
+        proposal.note = Actor::note(actor, &state, &next, &proposal.commands);
         Ok((self.propose(proposal).await?, state))
     }
 

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     id::{AttachmentId, ServiceId},
-    object::Network,
+    object::{Holder, Network},
     schema::is_default,
     spec::Protocol,
     state::State,
@@ -28,10 +28,32 @@ pub struct PolicyItem {
 impl State {
     pub(super) fn policy_items(&self, network: &Network) -> Vec<PolicyItem> {
         let id = |name: &str| self.service_named(name).map(|it| it.id);
+        if network.policies.is_empty() {
+            return Vec::new();
+        }
+        // The tasks of a removed service keep its policies until they have stopped.
+        let tasks =
+            self.attachments_to(network.id).filter_map(|attachment| match attachment.holder {
+                Holder::Task(id) => self.task(id),
+                Holder::External(_) | Holder::Container(_) => None,
+            });
+        let removed = BTreeSet::from_iter(
+            tasks
+                .filter(|task| self.service(task.service).is_none())
+                .map(|task| (&task.service_name, task.service)),
+        );
         // A one-off command counts as its service.
         let ids = |name: &str| {
             Vec::from_iter(
-                id(name).into_iter().flat_map(|id| self.one_offs(id).map(|it| it.id).chain([id])),
+                id(name)
+                    .into_iter()
+                    .flat_map(|id| self.one_offs(id).map(|it| it.id).chain([id]))
+                    .chain(
+                        removed
+                            .iter()
+                            .filter(|(former, _)| former.eq_ignore_ascii_case(name))
+                            .map(|(_, id)| *id),
+                    ),
             )
         };
         let mut items = Vec::new();

@@ -57,8 +57,19 @@ impl Items {
 impl State {
     pub(super) fn add_routes(&self, own: &Node, items: &mut BTreeMap<Key, Item>) {
         let Some(cluster) = self.cluster().filter(|_| own.is_edge()) else { return };
+        // Release 0.4.0 has stored restrictions beside such nodes. Without the route alone, the one above
+        // it would get its requests.
+        let guarded = self
+            .routes()
+            .map(|(_, route)| route)
+            .filter(|route| route.is_guarded() && !own.restricts_routes());
+        let withheld = Vec::from_iter(
+            guarded.flat_map(|route| route.wildcard().into_iter().chain([route.host.clone()])),
+        );
         for service in self.publishing_services().filter(|it| !it.spec.routes.is_empty()) {
-            items.insert(Key::Routes(service.id), Item::Routes(self.routes_item(service)));
+            let mut item = self.routes_item(service);
+            item.routes.retain(|route| !withheld.contains(&route.host));
+            items.insert(Key::Routes(service.id), Item::Routes(item));
         }
         let mut first_hosts = BTreeMap::new();
         for (host, tls) in self.routed_hosts() {

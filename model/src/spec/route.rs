@@ -86,6 +86,11 @@ impl Route {
         })
     }
 
+    /// Returns the host of the routes that would get the requests without any route of this host.
+    pub(crate) fn wildcard(&self) -> Option<String> {
+        Some(format!("*.{}", self.host.split_once('.')?.1))
+    }
+
     pub fn is_guarded(&self) -> bool {
         !self.allow.is_empty() || !self.basic_auth.is_empty()
     }

@@ -287,6 +287,29 @@ impl NetworkRules {
         }
     }
 
+    /// Level that allows [`crate::command::UpdateKind::Restrict`].
+    pub const RESTRICT_LEVEL: crate::schema::Level = 4;
+
+    /// Repeats the change from the `old` rules to the `new` ones.
+    pub(crate) fn follow(&mut self, old: &Self, new: &Self) {
+        if self.audit || old.audit {
+            return self.clone_from(new);
+        }
+        for (own, old, new) in [
+            (&mut self.accept, &old.accept, &new.accept),
+            (&mut self.egress, &old.egress, &new.egress),
+        ] {
+            match (own, old, new) {
+                _ if old == new => {}
+                (Some(own), Some(old), Some(new)) => {
+                    own.retain(|rule| old.contains(rule) == new.contains(rule));
+                    own.extend(new.iter().filter(|rule| !old.contains(rule)).cloned());
+                }
+                (own, ..) => own.clone_from(new),
+            }
+        }
+    }
+
     /// Closes the guarded addresses and the nodes, whatever the list says, except at the granted `ports`.
     pub(crate) fn confine(&mut self, ports: &[u16]) {
         let everything =

@@ -42,7 +42,9 @@ impl State {
         }
         let (services, tasks) = (self.changed_services(next), self.changed_tasks(next));
         let services = BTreeSet::from_iter(services.iter().flat_map(Pair::any).map(|it| it.id));
-        let of_services = services.iter().flat_map(|id| next.tasks_of(*id));
+        // One-off commands have the rules of their service.
+        let one_offs = services.iter().flat_map(|id| next.one_offs(*id)).map(|job| &job.id);
+        let of_services = services.iter().chain(one_offs).flat_map(|id| next.tasks_of(*id));
         let silent = next.nodes.of(Referent::SilentNodes).flat_map(|node| next.tasks_on(node.id));
         let tasks = tasks.iter().flat_map(Pair::any).chain(of_services).chain(silent);
         let mut members = BTreeSet::from_iter(tasks.flat_map(|task| &task.attachments).copied());
@@ -117,7 +119,11 @@ impl State {
         if self.level != next.level {
             touched.networks.extend(next.networks().map(|network| network.id));
         }
-        for service in services.iter().flat_map(Pair::any) {
+        for service in services
+            .iter()
+            .flat_map(Pair::any)
+            .flat_map(|service| next.one_offs(service.id).chain([service]))
+        {
             touched.networks.extend(service.spec.networks.iter().map(|it| it.network));
             touched.nodes.extend(next.tasks_of(service.id).filter_map(|task| task.node));
             // Older tasks may be on networks that the service has left.

@@ -1,14 +1,15 @@
-//! Commands in words, for the audit record. No value of a setting gets into them.
+//! Commands in words, for the audit record. They have no values of settings, except for rights.
 
 use std::collections::BTreeMap;
 
 use super::State;
 use crate::{
     command::{Command, UpdateKind},
+    object::ClusterSpec,
     secret::SecretSpec,
     spec::{ContainerSpec, ServiceSpec},
     stack,
-    team::Deed,
+    team::{Deed, Grant, User},
 };
 
 /// Lists the fields that differ. It does not compile if one is left out.
@@ -36,9 +37,74 @@ fn fields(old: &ServiceSpec, new: &ServiceSpec) -> String {
     Vec::from_iter(others.into_iter().flatten().chain(inner).chain(outer)).join(", ")
 }
 
+fn settings(old: &ClusterSpec, new: &ClusterSpec) -> String {
+    let names = changed!(old, new, ClusterSpec:
+        pools subnet_size data_path_port certificate_expiry task_history_limit encrypt_overlays
+        wireguard_port key_rotation autolock swarm_tuning manual_ingress acme_directory acme_ca
+        trusted_proxies allow_faults encrypt_ingress daemon_grace_period from_0_2;);
+    Vec::from_iter(names).join(", ")
+}
+
+fn rights(user: &User) -> std::collections::BTreeSet<String> {
+    let Some(Grant {
+        read,
+        deploy,
+        exec,
+        routes,
+        ports,
+        uses,
+        gpus,
+        managers,
+        max_tasks,
+        max_memory,
+        images: _,
+    }) = user.grant.as_deref()
+    else {
+        return ["admin".to_owned()].into();
+    };
+    let lists =
+        [("read", read), ("deploy", deploy), ("exec", exec), ("route", routes), ("use", uses)];
+    lists
+        .into_iter()
+        .flat_map(|(flag, values)| values.iter().map(move |value| format!("{flag} {value}")))
+        .chain(ports.iter().map(|port| format!("port {port}")))
+        .chain(gpus.then(|| "gpus".to_owned()))
+        .chain(managers.then(|| "managers".to_owned()))
+        .chain([format!("max-tasks {max_tasks}"), format!("max-memory {max_memory}")])
+        .collect()
+}
+
+fn of_user(old: Option<&User>, new: &User) -> Deed {
+    let action = match old {
+        None => "user add",
+        Some(old) if old.id != new.id => "user renew",
+        Some(old) if old.token != new.token || old.login != new.login => "user login",
+        Some(_) => "user update",
+    };
+    let had = old.map(rights).unwrap_or_default();
+    let has = rights(new);
+    let gained = has.difference(&had).map(|right| format!("+{right}"));
+    let lost =
+        had.difference(&has).filter(|_| new.grant.is_some()).map(|right| format!("-{right}"));
+    let detail = Vec::from_iter(gained.chain(lost)).join(", ");
+    Deed { action: action.to_owned(), object: new.name.clone(), stack: String::new(), detail }
+}
+
 impl State {
+    /// Describes the commands of one entry of the log.
+    pub fn deeds(&self, commands: &[Command]) -> Vec<Deed> {
+        // The renewal of a user is its removal and its return.
+        let commands = match commands {
+            [.., Command::RemoveUser { .. }, renewal @ Command::PutUser { .. }] => {
+                std::slice::from_ref(renewal)
+            }
+            all => all,
+        };
+        commands.iter().filter_map(|command| self.deed(command)).collect()
+    }
+
     /// Describes a command that is about to be applied to this state.
-    pub fn deed(&self, command: &Command) -> Option<Deed> {
+    fn deed(&self, command: &Command) -> Option<Deed> {
         let plain = |action: &str, object: &str| Deed {
             action: action.to_owned(),
             object: object.to_owned(),
@@ -80,7 +146,10 @@ impl State {
             Command::RunJob { id, .. } => service("service run", *id)?,
             Command::Rebalance { id, .. } => service("service rebalance", *id)?,
             Command::CreateSecret { spec, .. } => secret("create", spec),
-            Command::UpdateSecret { id, .. } => secret("update", &self.secret(*id)?.spec),
+            Command::UpdateSecret { id, data, .. } => Deed {
+                detail: if data.is_some() { "content" } else { "labels" }.to_owned(),
+                ..secret("update", &self.secret(*id)?.spec)
+            },
             Command::RemoveSecret { id } => secret("rm", &self.secret(*id)?.spec),
             Command::CreateNetwork { spec, .. } | Command::CreatePluginNetwork { spec, .. } => {
                 owned("network create", &spec.name, &spec.labels)
@@ -88,11 +157,25 @@ impl State {
             Command::RemoveNetwork { id } => {
                 self.network(*id).map(|it| owned("network rm", &it.spec.name, &it.spec.labels))?
             }
-            Command::UpdateNode { id, .. } | Command::RotateKey { id, .. } => {
-                node("node update", *id)
+            Command::UpdateNode { id, spec, .. } => {
+                let old = &self.node(*id)?.spec;
+                let role = (old.role != spec.role).then(|| format!("role {:?}", spec.role));
+                let availability = (old.availability != spec.availability)
+                    .then(|| format!("availability {:?}", spec.availability));
+                let labels = (old.labels != spec.labels).then(|| "labels".to_owned());
+                let detail = Vec::from_iter([role, availability, labels].into_iter().flatten())
+                    .join(", ")
+                    .to_lowercase();
+                Deed { detail, ..node("node update", *id) }
+            }
+            Command::RotateKey { id, .. } => {
+                Deed { detail: "key".to_owned(), ..node("node update", *id) }
             }
             Command::RemoveNode { id, .. } | Command::NodeCleared { id } => node("node rm", *id),
-            Command::CreatePolicy { policy, .. } => plain("policy create", &policy.name),
+            Command::CreatePolicy { policy, .. } => Deed {
+                detail: format!("from {} to {}", policy.from, policy.to),
+                ..plain("policy create", &policy.name)
+            },
             Command::RemovePolicy { name } => plain("policy rm", name),
             Command::BindVolume { name, .. } => plain("volume bind", name),
             Command::UnbindVolume { name, .. } => plain("volume forget", name),
@@ -102,18 +185,32 @@ impl State {
             Command::MoveDevice { id, .. } => plain("device update", &self.external(*id)?.name),
             Command::RemoveDevice { id } => plain("device rm", &self.external(*id)?.name),
             Command::NoteOrder { host, .. } => plain("route retry", host),
-            Command::NoteClient { certificate } => plain("cluster client-cert", &certificate.name),
+            Command::NoteClient { certificate } => Deed {
+                detail: format!("+{:?}", certificate.client_role).to_lowercase(),
+                ..plain("cluster client-cert", &certificate.name)
+            },
             Command::RevokeClient { serials } => {
                 plain("cluster client-cert --revoke", &self.client(serials.first()?)?.name)
             }
-            Command::RotateToken { .. }
-            | Command::MintToken { .. }
-            | Command::RevokeToken { .. } => plain("cluster join-token", ""),
+            Command::RotateToken { role, .. } => Deed {
+                detail: "rotated".to_owned(),
+                ..plain("cluster join-token", &format!("{role:?}").to_lowercase())
+            },
+            Command::MintToken { token } => Deed {
+                detail: "created".to_owned(),
+                ..plain("cluster join-token", &format!("{:?}", token.role).to_lowercase())
+            },
+            Command::RevokeToken { .. } => {
+                Deed { detail: "revoked".to_owned(), ..plain("cluster join-token", "") }
+            }
             Command::RotateRoot { .. } => plain("cluster ca --rotate", ""),
-            Command::PutUser { user } => plain(
-                if self.user(&user.name).is_ok() { "user update" } else { "user add" },
-                &user.name,
-            ),
+            Command::PutUser { user } => {
+                of_user(self.user(&user.name).ok().map(|old| &**old), user)
+            }
+            Command::UpdateCluster { spec, .. } => Deed {
+                detail: settings(&self.cluster()?.spec, spec),
+                ..plain("cluster update", "")
+            },
             Command::RemoveUser { name } => plain("user rm", name),
             Command::AddAlert { receiver } => plain("alert add", &receiver.name),
             Command::RemoveAlert { name } => plain("alert rm", name),

@@ -24,6 +24,11 @@ impl Node {
     /// Label that overrides whether the node serves routes.
     pub const EDGE_LABEL: &str = "weft.edge";
 
+    /// Returns whether the node's release knows `allow` and `basic-auth`.
+    pub fn restricts_routes(&self) -> bool {
+        crate::schema::level_of(&self.description.engine_version) >= 3
+    }
+
     /// Returns whether the node serves the routes, and so has the keys of their certificates.
     pub fn is_edge(&self) -> bool {
         let label = self.spec.labels.get(Self::EDGE_LABEL);
@@ -83,7 +88,7 @@ impl State {
     }
 
     /// Returns whether the edges may need other certificates or challenges in `next`.
-    pub(super) fn changes_hosts(&self, next: &Self) -> bool {
+    pub(crate) fn changes_hosts(&self, next: &Self) -> bool {
         next.routes().next().is_some()
             && !(self.changed_certificates(next).is_empty()
                 && of_maps(&self.secrets, &next.secrets).is_empty())

@@ -27,19 +27,53 @@ impl State {
 
     fn listed_rules(&self, task: &Task) -> Option<Arc<NetworkRules>> {
         let Some(service) = self.service(task.service) else { return task.last_rules.clone() };
+        let owner = service.spec.container.one_off.and_then(|id| self.service(id));
+        let is_of_previous = match owner {
+            Some(owner) => owner.specs_in_use().count() > 1,
+            None => task.spec_version != service.spec_version,
+        };
+        let service = owner.unwrap_or(service);
         let spec = Some(&service.spec).filter(|it| it.rules.is_enforced())?;
         // The program that an update has yet to replace may need what the new one does not.
-        let earlier = service.previous.as_ref().filter(|it| {
-            task.spec_version != service.spec_version
-                && it.rules != spec.rules
-                && !it.makes_same_tasks(spec)
-        });
+        let earlier = service
+            .previous
+            .as_ref()
+            .filter(|it| is_of_previous && it.rules != spec.rules && !it.makes_same_tasks(spec));
         let mut rules =
             earlier.map_or_else(|| spec.rules.clone(), |it| it.rules.union(&spec.rules));
         if let Some(accept) = &mut rules.accept {
-            accept.extend(self.device_rules(&spec.name));
+            accept.extend(self.device_rules(&task.service_name));
         }
         rules.is_enforced().then(|| Arc::new(rules))
+    }
+
+    /// Describes the dangers to the data and the rules of a service, each with a hint.
+    pub fn hazards(&self, service: &crate::Service) -> Vec<(String, String)> {
+        let mut all = self.volume_disputes(&service.spec);
+        let paused = service
+            .previous
+            .as_ref()
+            .filter(|previous| service.is_paused() && !previous.makes_same_tasks(&service.spec));
+        for (_, text) in paused
+            .into_iter()
+            .flat_map(|previous| crate::access::wider(&service.spec.rules, &previous.rules))
+        {
+            let old = self
+                .tasks_of(service.id)
+                .filter(|task| task.is_live() && task.spec_version != service.spec_version);
+            let names = Vec::from_iter(old.map(|task| task.name())).join(", ");
+            if !names.is_empty() {
+                let hint =
+                    "finish the update, or roll it back and change only the rules".to_owned();
+                all.push((
+                    format!(
+                        "the new rules are not in force while the update is paused: {names} {text}"
+                    ),
+                    hint,
+                ));
+            }
+        }
+        all
     }
 
     /// Returns the permissions of devices for a service, as rules of that service.

@@ -67,7 +67,11 @@ impl State {
         let mut next = Service::clone(&service);
         next.meta.touch(self.now);
         // The spec before the paused update stays the target of a rollback.
-        if !matches!(kind, UpdateKind::Resume | UpdateKind::Supersede)
+        if kind == UpdateKind::Restrict {
+            if let Some(previous) = &mut next.previous {
+                Arc::make_mut(previous).rules.follow(&service.spec.rules, &spec.rules);
+            }
+        } else if !matches!(kind, UpdateKind::Resume | UpdateKind::Supersede)
             && !service.spec.differs_only_in_deployed(spec)
         {
             next.previous = Some(Arc::clone(&service.spec));
@@ -95,9 +99,10 @@ impl State {
         }
         if replaces || kind == UpdateKind::Resume {
             let (state, message) = match kind {
-                UpdateKind::Update | UpdateKind::Resume | UpdateKind::Supersede => {
-                    (UpdateState::Updating, "update in progress")
-                }
+                UpdateKind::Update
+                | UpdateKind::Resume
+                | UpdateKind::Supersede
+                | UpdateKind::Restrict => (UpdateState::Updating, "update in progress"),
                 UpdateKind::Rollback => (UpdateState::RollbackStarted, "rollback in progress"),
             };
             let message = message.to_owned();

@@ -90,6 +90,7 @@ pub fn spec(spec: &NodeSpec) -> v1::NodeSpec {
 pub fn node(node: &Node, manager: Option<v1::ManagerStatus>) -> v1::Node {
     let description = &node.description;
     v1::Node {
+        unenforced: String::new(),
         id: node.id.to_string(),
         meta: Some(value::meta(&node.meta)),
         spec: Some(spec(&node.spec)),

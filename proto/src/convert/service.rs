@@ -350,7 +350,7 @@ pub fn service(state: &State, service: &Service) -> v1::Service {
         spec_version: service.spec_version,
         stuck: None,
         hazards: state
-            .volume_disputes(&service.spec)
+            .hazards(service)
             .into_iter()
             .map(|(reason, hint)| v1::Stuck { reason, hint, ..Default::default() })
             .collect(),

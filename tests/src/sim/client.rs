@@ -253,7 +253,11 @@ impl Client {
         let name = &service.spec.name;
         let call = |request_id| {
             let service = name.clone();
-            Call::RollbackService(RollbackServiceRequest { service, request_id })
+            Call::RollbackService(RollbackServiceRequest {
+                service,
+                request_id,
+                ..Default::default()
+            })
         };
         let outcome = self.caller.call(&format!("roll back {name}"), call).await;
         self.record_change(previous, outcome);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use weft_client::{Client, call, request_id};
+use weft_client::{Client, call, request_id, retry};
 use weft_docker_types::{
     filter::Filters,
     json::SHORT_ID,
@@ -17,6 +17,7 @@ use crate::{
     commands::{
         Context,
         converge::{self, Goal, Target},
+        guards,
         notices::print_notices,
         style, unnamed_volumes,
     },
@@ -88,13 +89,18 @@ pub(super) async fn rollback(
     let before = services_of(client, &what, stack).await?;
     unnamed_volumes::of_services(client, before.iter().map(|it| it.id.clone()).collect(), context)
         .await?;
-    let request = v1::RollbackStackRequest {
-        stack: stack.clone(),
-        release: args.release.unwrap_or(0),
-        plan: args.plan,
-        request_id: request_id(),
+    let send = async |asks: bool| {
+        let request = v1::RollbackStackRequest {
+            stack: stack.clone(),
+            release: args.release.unwrap_or(0),
+            plan: args.plan,
+            keep_restrictions: args.restrictions.keep_restrictions,
+            refuse_if_opens: asks && !args.plan,
+            request_id: request_id(),
+        };
+        retry!(client, stacks.rollback(request)).await
     };
-    let answer = call!(client, &what, stacks.rollback(request))?;
+    let answer = guards::roll_back(client, &what, args.restrictions, send, context).await?;
     // The answer to a retry is empty.
     if answer.release > 0 {
         context.line(&format!("Release {} of {stack}", answer.release))?;

@@ -252,6 +252,10 @@ class CertificateRevoked(PermissionDenied, reason="CERTIFICATE_REVOKED"):
     """The certificate was revoked."""
 
 
+class OpensAccess(FailedPrecondition, reason="OPENS_ACCESS"):
+    """A rollback would allow more than the present restrictions."""
+
+
 class OtherCluster(PermissionDenied, reason="OTHER_CLUSTER"):
     """The certificate belongs to another cluster."""
 

@@ -92,6 +92,7 @@ impl Node {
     /// Converts a node, with the links that it has reported itself if they are available.
     pub fn new(node: &v1::Node, links: Option<&v1::NodeLinksResponse>) -> Self {
         let v1::Node {
+            unenforced: _,
             id,
             meta,
             spec,

@@ -50,6 +50,7 @@ impl Draft {
                 && !one_offs.contains(&object.id)
                 && !names.contains(&key(&object.kind, &object.name))
         };
+        let (specs, mut adapted) = older::adapt(&self.state, request);
         // A renamed service needs the ports of its predecessor.
         self.remove(&request.prune, |object| object.kind == "service" && obsolete(object))?;
         for wire in ordered_networks(request) {
@@ -62,7 +63,6 @@ impl Draft {
         }
         self.check_size()?;
         let before = self.state.clone();
-        let (specs, mut adapted) = older::adapt(&before, request);
         self.services(&specs, &request.left_out, ids)?;
         self.stage(&before, request)?;
         let mut terms = route_certificates::terms(&before);
@@ -71,6 +71,9 @@ impl Draft {
         for change in self.changes.iter_mut().filter(|change| change.kind == "service") {
             if let Some(service) = change.id.parse().ok().and_then(|id| self.state.service(id)) {
                 change.notices = notices::of_service(&self.state, service);
+                change
+                    .notices
+                    .extend(weft_model::access::unmatched_rules(&self.state, &service.spec));
                 change.notices.extend(
                     service.spec.new_limits(before.service(service.id).map(|old| &*old.spec)),
                 );

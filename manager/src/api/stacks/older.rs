@@ -2,11 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use weft_model::{State, compatibility::Former, object::NodePlugin, spec::Mount};
+use weft_model::{
+    State,
+    compatibility::Former,
+    object::NodePlugin,
+    spec::{Mount, SHARED_LABEL},
+};
 use weft_proto::{
-    convert::{level, service},
+    convert::{level, route, service},
     v1,
 };
+
+/// Level from which clients know `x-weft-shared`. It is stored as a label, which has no level.
+const SHARED_LEVEL: weft_model::schema::Level = 3;
 
 /// Returns the specs, and notices by the name of the service.
 pub(super) fn adapt(
@@ -27,14 +35,35 @@ pub(super) fn adapt(
                 notices.extend(present.is_none().then_some(notice));
             }
         }
-        let Some(present) = present else { continue };
-        // The protection of a route is found by the name as it is stored.
+        let mut kept = Vec::new();
+        // A route keeps its settings when it moves to another service.
         for route in spec.routes.iter_mut().filter(|_| level < level::LEVEL) {
             if let Ok((_, stored)) = state.route(&route.name) {
                 route.name = stored.to_string();
+                kept.extend(level::keep_newer("RouteSpec", route, || route::spec(stored), level));
             }
         }
-        let kept = level::keep_newer("ServiceSpec", spec, || service::spec(&present.spec), level);
+        let mounts = spec.container.iter_mut().flat_map(|container| &mut container.mounts);
+        for mount in mounts
+            .filter(|mount| level < SHARED_LEVEL && is_shared(state, &spec.labels, &mount.source))
+        {
+            if !mount.volume_labels.contains_key(SHARED_LABEL)
+                && present.is_none_or(|present| has_mark(&present.spec, &mount.source))
+            {
+                mount.volume_labels.insert(SHARED_LABEL.to_owned(), true.to_string());
+                kept.push("shared volumes".to_owned());
+            }
+        }
+        if let Some(present) = present {
+            kept.extend(level::keep_newer(
+                "ServiceSpec",
+                spec,
+                || service::spec(&present.spec),
+                level,
+            ));
+        }
+        kept.sort_unstable();
+        kept.dedup();
         if !kept.is_empty() {
             let (name, kept) = (&spec.name, kept.join(", "));
             notices.push(format!(
@@ -43,6 +72,21 @@ pub(super) fn adapt(
         }
     }
     (specs, all)
+}
+
+/// Returns whether the stack in these labels has marked a volume as shared.
+fn is_shared(state: &State, labels: &BTreeMap<String, String>, volume: &str) -> bool {
+    let stack = weft_model::stack::name(labels).unwrap_or_default();
+    state.stack_services(stack).any(|service| has_mark(&service.spec, volume))
+}
+
+fn has_mark(spec: &weft_model::spec::ServiceSpec, volume: &str) -> bool {
+    spec.container.mounts.iter().any(|mount| match mount {
+        Mount::Volume { name, labels, .. } => {
+            name == volume && labels.get(SHARED_LABEL).is_some_and(|value| value == "true")
+        }
+        Mount::Bind { .. } | Mount::Tmpfs { .. } => false,
+    })
 }
 
 /// A driver that a service uses may only be away for a moment.

@@ -35,7 +35,14 @@ impl Draft {
             (spec.mode.is_job() && spec.schedule.is_none())
                 || before.service_named(&spec.name).is_some_and(|it| hold::is_awaited(&before, it))
         };
-        let mut specs = Vec::from_iter(release.services.iter().filter(|it| !runs_at_once(it)));
+        let mut specs =
+            Vec::from_iter(release.services.iter().filter(|it| !runs_at_once(it)).cloned());
+        for spec in specs.iter_mut().filter(|_| request.keep_restrictions).map(Arc::make_mut) {
+            if let Some(present) = before.service_named(&spec.name) {
+                weft_model::access::keep_restrictions(spec, &present.spec);
+                before.keep_confined(spec);
+            }
+        }
         // A service gets a second try, because a later one may give up the port that it needs.
         specs.retain(|spec| self.restore(spec, release, ids).is_err());
         specs.iter().try_for_each(|it| {

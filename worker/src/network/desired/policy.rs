@@ -22,7 +22,10 @@ pub(crate) type Party<'a> = (&'a str, &'a str);
 impl<'a> AssignmentIndex<'a> {
     pub(crate) fn party(&self, member: &'a EndpointItem) -> Option<Party<'a>> {
         let Some(id) = member.service else { return Some((member.names.first()?, "")) };
-        let service = self.service(id)?;
+        // The name of a task that outlives its service still begins with that of the service.
+        let Some(service) = self.service(id) else {
+            return Some((member.names.first()?.split('.').next()?, ""));
+        };
         let service = service.one_off.and_then(|id| self.service(id)).unwrap_or(service);
         Some((&service.name, service.stack.as_deref().unwrap_or_default()))
     }

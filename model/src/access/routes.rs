@@ -1,0 +1,142 @@
+//! Access of visitors to routes.
+
+use std::collections::BTreeSet;
+
+use ipnet::IpNet;
+
+use super::{Guard, Opening, some_of};
+use crate::{
+    State,
+    spec::{Route, ServiceSpec},
+};
+
+/// Returns the route that the edge chooses among `all` for the name of `wanted`.
+fn serving<'a, T>(all: &'a [(T, &'a Route)], wanted: &Route) -> Option<&'a (T, &'a Route)> {
+    let is_named = all.iter().any(|(_, route)| route.host == wanted.host);
+    let host = if is_named { wanted.host.clone() } else { wanted.wildcard()? };
+    let path = wanted.path.to_ascii_lowercase();
+    let covers = |route: &Route| {
+        path.strip_prefix(&route.path.to_ascii_lowercase())
+            .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    };
+    all.iter()
+        .filter(|(_, route)| route.host == host && covers(route))
+        .max_by_key(|(_, route)| route.path.len())
+}
+
+fn added(old: &[IpNet], new: &[IpNet]) -> Option<String> {
+    let old = IpNet::aggregate(&old.to_vec());
+    some_of(new.iter().filter(|net| !old.iter().any(|outer| outer.contains(*net))))
+}
+
+fn new_clients(old: &Route, new: &Route) -> Option<String> {
+    match (&old.allow[..], &new.allow[..]) {
+        ([], _) => None,
+        (_, []) => Some("all addresses".to_owned()),
+        (old, new) => added(old, new),
+    }
+}
+
+fn logins(state: &State, route: &Route) -> BTreeSet<String> {
+    state
+        .route_secret(&route.basic_auth)
+        .into_iter()
+        .flat_map(|secret| secret.data.logins())
+        .flatten()
+        .collect()
+}
+
+/// Returns the proxies that may newly say who their client is.
+fn new_proxies(before: &State, after: &State) -> Option<String> {
+    let [old, new] = [&before.cluster()?.spec, &after.cluster()?.spec];
+    let by_header = added(&old.trusted_proxies, &new.trusted_proxies)?;
+    Some(format!("believes X-Forwarded-For from {by_header}"))
+}
+
+pub(super) fn openings(before: &State, after: &State) -> Vec<Opening> {
+    let proxies = new_proxies(before, after);
+    let is_rerouted = before.changed_services(after).iter().any(|pair| match pair.both() {
+        Some((old, new)) => old.spec.routes != new.spec.routes,
+        None => pair.any().any(|service| !service.spec.routes.is_empty()),
+    });
+    if !(is_rerouted || proxies.is_some() || before.changes_hosts(after))
+        || !before.routes().any(|(_, route)| route.is_guarded())
+    {
+        return Vec::new();
+    }
+    let [old_routes, new_routes] = [before, after].map(|state| Vec::from_iter(state.routes()));
+    let mut all = Vec::new();
+    // The requests of a route that is removed go to the one above it.
+    for (_, name) in old_routes.iter().filter(|(_, route)| route.is_guarded()).chain(&new_routes) {
+        let Some((service, new)) =
+            serving(&new_routes, name).filter(|(_, route)| route.redirect.is_empty())
+        else {
+            continue;
+        };
+        let old = serving(&old_routes, name)
+            .map(|(_, route)| *route)
+            .filter(|route| route.redirect.is_empty());
+        // Another host is another way to the same pages.
+        let Some(old) = old.or_else(|| {
+            let routes = &before.service_named(&service.spec.name)?.spec.routes;
+            let same_pages = routes
+                .iter()
+                .filter(|route| route.port == new.port && route.path.starts_with(&new.path));
+            same_pages.filter(|route| route.is_guarded()).find(|route| {
+                let there = Route { host: new.host.clone(), ..Route::clone(route) };
+                serving(&new_routes, &there).is_some_and(|(_, route)| route == new)
+            })
+        }) else {
+            continue;
+        };
+
+        let path = std::cmp::max_by_key(&name.path, &old.path, |path| path.len());
+        let mut add = |guard, text: &str| {
+            all.push(Opening::new(
+                guard,
+                &service.spec,
+                format!("route {}{path} {text}", name.host),
+            ))
+        };
+        if let Some(clients) = new_clients(old, new) {
+            add(Guard::Allow, &format!("allows {clients}"));
+        }
+        if let Some(text) = proxies.as_ref().filter(|_| !new.allow.is_empty()) {
+            add(Guard::Allow, text);
+        }
+        if old.basic_auth.is_empty() {
+            continue;
+        }
+        if new.basic_auth.is_empty() {
+            add(Guard::Password, "asks for no password");
+        } else if !logins(after, new).is_subset(&logins(before, old)) {
+            add(Guard::Password, "accepts a new password");
+        }
+    }
+    all
+}
+
+/// Gives the routes of an earlier spec the restrictions that they have in the `present` one.
+pub fn keep(earlier: &mut ServiceSpec, present: &ServiceSpec) {
+    let former = earlier.routes.clone();
+    let [former, current] = [&former, &present.routes]
+        .map(|routes| Vec::from_iter(routes.iter().map(|route| ((), route))));
+    for guarded in present.routes.iter().filter(|route| route.is_guarded()) {
+        if let Some((_, above)) =
+            serving(&former, guarded).filter(|(_, route)| route.to_string() != guarded.to_string())
+        {
+            earlier.routes.push(Route { port: above.port, ..guarded.clone() });
+        }
+    }
+    for route in earlier.routes.iter_mut().filter(|route| route.redirect.is_empty()) {
+        let Some((_, now)) = serving(&current, route) else { continue };
+        if new_clients(now, route).is_some() {
+            route.allow.clone_from(&now.allow);
+        }
+        if !now.basic_auth.is_empty() && now.basic_auth != route.basic_auth {
+            route.basic_auth.clone_from(&now.basic_auth);
+            route.tls = now.tls.clone();
+        }
+    }
+    earlier.routes.sort_by_cached_key(Route::to_string);
+}
