@@ -34,10 +34,47 @@ pub fn verdict(flow: &Flow) -> &'static str {
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Lists {
-    pub accept: BTreeSet<String>,
-    pub egress: BTreeSet<String>,
+    pub accept: List,
+    pub egress: List,
     /// False for a service whose rules are enforced already.
     pub audit: bool,
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct List {
+    /// The rules that the service has, if it has this list.
+    pub present: Option<BTreeSet<String>>,
+    /// Rules for the flows that those do not allow.
+    pub added: BTreeSet<String>,
+}
+
+impl List {
+    fn add(&mut self, flow: &Flow, rules: impl IntoIterator<Item = String>) {
+        match &self.present {
+            Some(_) if flow.verdict() == FlowVerdict::Allowed => {}
+            present => self.added.extend(
+                rules.into_iter().filter(|rule| present.iter().all(|list| !list.contains(rule))),
+            ),
+        }
+    }
+
+    fn count(&self) -> usize {
+        self.present.iter().flatten().count() + self.added.len()
+    }
+}
+
+/// Returns an accept rule as the file of `stack` spells it.
+fn in_file(stack: &str, services: &[v1::Service], rule: &str) -> String {
+    let (name, ports) = rule.split_at(rule.find(':').unwrap_or(rule.len()));
+    let own = services
+        .iter()
+        .flat_map(|service| &service.spec)
+        .find(|spec| spec.name.eq_ignore_ascii_case(name));
+    match own.and_then(|spec| key(stack, &spec.name, stack)) {
+        Some(key) => format!("{key}{ports}"),
+        None if name == "*" => rule.to_owned(),
+        None => format!("/{rule}"),
+    }
 }
 
 #[derive(Debug, Default)]
@@ -47,7 +84,7 @@ pub struct Learned {
     pub blind_spots: BTreeSet<String>,
 }
 
-/// Returns the rules for the flows that have passed. `services` are those of `stack`.
+/// Adds to the present rules those for the flows that have passed. `services` are those of `stack`.
 pub fn learn(
     stack: &str,
     services: &[v1::Service],
@@ -58,11 +95,16 @@ pub fn learn(
     for service in services {
         learned.add_service(stack, service, networks, flows);
     }
+    for list in learned.services.values_mut().flat_map(|lists| &mut lists.accept.present) {
+        *list = list.iter().map(|rule| in_file(stack, services, rule)).collect();
+    }
     for flow in flows.iter().filter(|it| it.verdict() != FlowVerdict::Denied) {
         learned.add_flow(stack, flow);
     }
-    for (key, _) in
-        learned.services.iter().filter(|(_, it)| it.egress.len().max(it.accept.len()) > RULES_MAX)
+    for (key, _) in learned
+        .services
+        .iter()
+        .filter(|(_, it)| it.egress.count().max(it.accept.count()) > RULES_MAX)
     {
         learned.blind_spots.insert(format!(
             "{key} has more than {RULES_MAX} rules; combine them, or remove its list"
@@ -111,9 +153,16 @@ impl Learned {
             .dns
             .iter()
             .filter_map(|it| Some(NetworkRules::for_dns_server(it.parse().ok()?).to_string()));
-        let audit = spec.rules.as_ref().is_none_or(|it| it.audit);
-        self.services
-            .insert(key.to_owned(), Lists { egress: servers.collect(), audit, ..Lists::default() });
+        let rules = spec.rules.clone().unwrap_or_default();
+        let [accept, mut egress] = [rules.accept, rules.egress].map(|list| List {
+            present: list.map(|list| list.rules.into_iter().collect()),
+            added: BTreeSet::new(),
+        });
+        egress
+            .added
+            .extend(servers.filter(|_| egress.present.as_ref().is_none_or(BTreeSet::is_empty)));
+        let audit = rules.audit || accept.present.is_none() && egress.present.is_none();
+        self.services.insert(key.to_owned(), Lists { accept, egress, audit });
         Some(())
     }
 
@@ -130,7 +179,7 @@ impl Learned {
             if let Some(lists) =
                 key(stack, to, &flow.destination_stack).and_then(|it| self.services.get_mut(it))
             {
-                lists.accept.insert(format!("{client}:{}", port.trim_end_matches("/tcp")));
+                lists.accept.add(flow, [format!("{client}:{}", port.trim_end_matches("/tcp"))]);
             } else if *to == flow.address {
                 self.blind_spots.insert(format!("{client} sends to {to}, which is no member's address; a service with accept rules does not get that"));
             }
@@ -157,8 +206,8 @@ impl Learned {
             Ok(address) if is_guarded(address) => &flow.address,
             _ => to,
         };
-        lists.egress.extend(Rule::egress(&format!("[{peer}]:{port}")).map(|it| it.to_string()));
-        lists.egress.extend((is_named && peer != to).then(|| format!("{to}:dns")));
+        lists.egress.add(flow, Rule::egress(&format!("[{peer}]:{port}")).map(|it| it.to_string()));
+        lists.egress.add(flow, (is_named && peer != to).then(|| format!("{to}:dns")));
     }
 }
 
@@ -197,7 +246,7 @@ mod tests {
         let learned =
             learn("shop", &[v1::Service { spec: Some(spec), ..Default::default() }], &[], &flows);
         assert_eq!(
-            Vec::from_iter(&learned.services["web"].egress),
+            Vec::from_iter(&learned.services["web"].egress.added),
             ["[fd00::1]:443", "host:80", "own.example:dns"]
         );
     }

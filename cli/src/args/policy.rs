@@ -15,7 +15,13 @@ pub enum PolicyCommand {
     Learn(super::traffic::LearnArgs),
     /// List policies
     #[command(visible_alias = "list")]
-    Ls(ListArgs),
+    Ls {
+        /// Also list the accept and egress rules of services
+        #[arg(short, long)]
+        all: bool,
+        #[command(flatten)]
+        list: ListArgs,
+    },
     /// Remove one or more policies
     #[command(visible_alias = "remove")]
     Rm {

@@ -44,19 +44,54 @@ pub(super) async fn run(client: &Client, args: &LearnArgs, context: &mut Context
     }
     context.line("services:")?;
     for (key, lists) in learned.services {
-        context.line(&format!("  {key}:"))?;
-        if lists.audit {
-            context.line("    x-weft-audit: true")?;
-        }
-        for (name, rules) in [("accept", lists.accept), ("egress", lists.egress)] {
-            context.line(&format!(
-                "    x-weft-{name}:{}",
-                if rules.is_empty() { " []" } else { "" }
-            ))?;
-            rules.into_iter().try_for_each(|rule| {
-                context.line(&format!("      - {}", serde_json::Value::String(rule)))
-            })?;
-        }
+        lines(&key, &lists).iter().try_for_each(|line| context.line(line))?;
     }
     Ok(())
+}
+
+/// Returns the entry of a service. What would change enforced rules is only in comments.
+fn lines(key: &str, lists: &flows::Lists) -> Vec<String> {
+    let quoted = |text: &str| serde_json::Value::from(text).to_string();
+    let is_text = key.starts_with(char::is_alphabetic)
+        && !["null", "true", "false", "yes", "no", "on", "off", "y", "n"]
+            .contains(&&*key.to_ascii_lowercase());
+    let mut lines = vec![format!("  {}:", if is_text { key.to_owned() } else { quoted(key) })];
+    lines.extend(lists.audit.then(|| "    x-weft-audit: true".to_owned()));
+    for (name, list) in [("accept", &lists.accept), ("egress", &lists.egress)] {
+        if !lists.audit && list.present.is_none() {
+            let rules = Vec::from_iter(list.added.iter().map(|rule| quoted(rule))).join(", ");
+            lines.push(
+                "    # This list would be enforced at once, and close everything else:".to_owned(),
+            );
+            lines.push(format!("    # x-weft-{name}: [{rules}]"));
+            continue;
+        }
+        let present = Vec::from_iter(list.present.iter().flatten());
+        let is_empty = present.is_empty() && (list.added.is_empty() || !lists.audit);
+        lines.push(format!("    x-weft-{name}:{}", if is_empty { " []" } else { "" }));
+        lines.extend(present.into_iter().map(|rule| format!("      - {}", quoted(rule))));
+        lines.extend(list.added.iter().map(|rule| quoted(rule)).map(|rule| match &list.present {
+            None => format!("      - {rule}"),
+            Some(_) if lists.audit => format!("      - {rule}  # new"),
+            Some(_) => format!("      # - {rule}  # was used, and is denied now"),
+        }));
+    }
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn enforced_rules_are_neither_opened_nor_closed() {
+        let egress = flows::List {
+            present: Some(["unused.test".to_owned()].into()),
+            added: ["revoked.test".to_owned()].into(),
+        };
+        let mut lines = lines("017", &flows::Lists { egress, ..Default::default() });
+        assert!(lines.concat().contains("revoked.test"));
+        lines.retain(|line| !line.trim().starts_with('#'));
+        assert_eq!(lines, [r#"  "017":"#, "    x-weft-egress:", r#"      - "unused.test""#]);
+    }
 }

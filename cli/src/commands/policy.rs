@@ -34,7 +34,11 @@ pub async fn run(client: &Client, command: PolicyCommand, context: &mut Context<
     match command {
         PolicyCommand::Create(args) => create(client, args, context).await,
         PolicyCommand::Learn(args) => super::learn::run(client, &args, context).await,
-        PolicyCommand::Ls(args) => ls(client, &args, context).await,
+        PolicyCommand::Ls { all, list } => {
+            let services =
+                if all { super::service::all(client, "policy ls").await? } else { Vec::new() };
+            ls(client, &list, &services, context).await
+        }
         PolicyCommand::Rm { policies } => {
             context.each(&policies, |name| remove(client, name)).await
         }
@@ -66,10 +70,16 @@ async fn create(client: &Client, args: PolicyCreateArgs, context: &mut Context<'
         .try_for_each(|from| context.line(&format!("deny  {from} -> {to}")))
 }
 
-async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Result {
+async fn ls(
+    client: &Client,
+    args: &ListArgs,
+    services: &[v1::Service],
+    context: &mut Context<'_>,
+) -> Result {
     let filters = Filters::new(&args.filters, &["name", "network", "from", "to"])?;
     let answer = call!(client, "policy ls", policies.list(v1::ListPoliciesRequest {}))?;
     let mut policies = answer.policies;
+    policies.extend(services.iter().flat_map(|service| &service.spec).flat_map(of_rules));
     policies.retain(|policy| {
         filters.prefix_of("name", &policy.name)
             && filters.word("network", &policy.network)
@@ -79,6 +89,36 @@ async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Resu
     policies.sort_by(|a, b| a.name.cmp(&b.name));
     let rows: Vec<_> = policies.into_iter().map(row).collect();
     list::print(COLUMNS, &rows, style(args), context.out)
+}
+
+/// Returns the rules of a service in the form of policies.
+fn of_rules(spec: &v1::ServiceSpec) -> Vec<v1::Policy> {
+    let rules = spec.rules.clone().unwrap_or_default();
+    let mut all = Vec::new();
+    for (kind, list) in [("accept", rules.accept), ("egress", rules.egress)] {
+        let Some(v1::RuleList { rules: mut texts }) = list else { continue };
+        texts.extend(texts.is_empty().then(|| "(none)".to_owned()));
+        for text in texts {
+            // An IPv6 address with ports is in brackets.
+            let split = text
+                .rsplit_once(':')
+                .filter(|(peer, _)| !peer.contains(':') || peer.ends_with(']'));
+            let peer = split.map_or(&*text, |(peer, _)| peer).to_owned();
+            let (from_service, to_service) = if kind == "accept" {
+                (peer, spec.name.clone())
+            } else {
+                (spec.name.clone(), peer)
+            };
+            all.push(v1::Policy {
+                name: format!("{}/{kind}{}", spec.name, if rules.audit { " (audit)" } else { "" }),
+                network: "*".to_owned(),
+                from_service,
+                to_service,
+                ports: split.map(|(_, ports)| ports.to_owned()).into_iter().collect(),
+            });
+        }
+    }
+    all
 }
 
 fn row(policy: v1::Policy) -> Row {
