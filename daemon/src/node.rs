@@ -226,6 +226,13 @@ impl Node {
             input_firewall: self.passed_firewall().unwrap_or_default().to_owned(),
             closed: closure.closed,
             no_vxlan: closure.no_vxlan || closure.other_family,
+            // Many hosts have the same addresses on the bridges of their guests.
+            host_addresses: facts::addresses()?
+                .into_iter()
+                .filter(|(link, _)| !facts::is_guest_bridge(link))
+                .map(|(_, address)| address)
+                .take(NodeDescription::ADDRESSES_MAX)
+                .collect(),
             second_address: crate::addresses::of_other_family(local),
             disk_full: is_full(&self.settings.state_dir) || is_full(&self.worker.volumes().disk()),
             stopped: false,

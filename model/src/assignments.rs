@@ -128,6 +128,9 @@ pub struct ClusterItem {
     pub wireguard_port: u16,
     /// VTEPs of all nodes. VXLAN packets from other addresses are dropped.
     pub members: Arc<BTreeSet<IpAddr>>,
+    /// The other addresses of all nodes, for egress rules.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub host_addresses: Arc<BTreeSet<IpAddr>>,
     /// Addresses of all nodes, if one of them has a public address.
     #[serde(default, skip_serializing_if = "is_default")]
     pub addresses: BTreeMap<NodeId, AddressItem>,
@@ -493,6 +496,9 @@ impl State {
             data_path_port: cluster.spec.data_path_port,
             wireguard_port: cluster.spec.wireguard_port,
             members: Arc::new(self.nodes().map(|node| node.description.data_path).collect()),
+            host_addresses: Arc::new(
+                self.nodes().flat_map(|node| node.description.other_addresses()).collect(),
+            ),
             addresses: self.address_items(),
             no_vxlan: closed.map(|node| node.description.data_path).collect(),
             managers: self.manager_nodes().map(|node| node.description.address).collect(),

@@ -51,6 +51,7 @@ pub fn description(number: u8) -> NodeDescription {
         disk_full: false,
         asks_for_0_2: None,
         compatibility: None,
+        host_addresses: Default::default(),
         from_0_2: false,
         was_open: false,
         second_address: None,

@@ -103,6 +103,8 @@ const ADVISORY: &[(&str, &str)] = &[
     ("ServiceItem", "stack"),
     ("ServiceItem", "ports"),
     ("ServiceNames", "audience"),
+    ("ClusterItem", "host_addresses"),
+    ("Change", "host_addresses"),
     ("EndpointItem", "has_node_name"),
     // In the log, but only a default depends on it.
     ("Cluster", "founded"),

@@ -116,6 +116,8 @@ pub struct Underlay {
     pub port: u16,
     /// Endpoints of all members. VXLAN frames from any other address are dropped.
     pub members: BTreeSet<IpAddr>,
+    /// Their other addresses.
+    pub hosts: BTreeSet<IpAddr>,
 }
 
 impl Underlay {

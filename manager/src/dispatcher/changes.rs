@@ -158,8 +158,10 @@ impl Seen {
                 if let (Some(Item::Cluster(old)), Item::Cluster(new)) =
                     (old.map(|it| &it.item), &mut item)
                     && old.members == new.members
+                    && old.host_addresses == new.host_addresses
                 {
                     new.members = Arc::clone(&old.members);
+                    new.host_addresses = Arc::clone(&old.host_addresses);
                 }
                 if let (Key::Endpoint(id), Item::Endpoint(new)) = (key, &mut item)
                     && new.hostname.is_empty()

@@ -18,7 +18,12 @@ pub enum Change {
     /// The item was removed.
     Drop(Key),
     /// Only the members and names of the cluster have changed. Not for nodes of 0.1.0.
-    Cluster { members: Patch<IpAddr>, labels: Patch<u64> },
+    Cluster {
+        members: Patch<IpAddr>,
+        labels: Patch<u64>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        host_addresses: Option<Patch<IpAddr>>,
+    },
 }
 
 /// The difference between two sets.
@@ -58,6 +63,7 @@ impl Change {
             data_path_port,
             wireguard_port,
             members,
+            host_addresses,
             addresses,
             no_vxlan,
             managers,
@@ -74,6 +80,8 @@ impl Change {
         same.then(|| Self::Cluster {
             members: Patch::between(&old.members, members),
             labels: Patch::between(&old.labels, labels),
+            host_addresses: (old.host_addresses != *host_addresses)
+                .then(|| Patch::between(&old.host_addresses, host_addresses)),
         })
     }
 }
@@ -97,10 +105,13 @@ impl Assignments {
                 Change::Drop(key) => {
                     self.items.remove(&key);
                 }
-                Change::Cluster { members, labels } => {
+                Change::Cluster { members, labels, host_addresses } => {
                     if let Some(cluster) = self.items.cluster_mut() {
                         members.apply(&mut cluster.members);
                         labels.apply(&mut cluster.labels);
+                        if let Some(patch) = host_addresses {
+                            patch.apply(&mut cluster.host_addresses);
+                        }
                     }
                 }
             }
@@ -132,6 +143,7 @@ mod tests {
 
     fn cluster(data_path_port: u16, numbers: &[u8]) -> Item {
         Item::Cluster(ClusterItem {
+            host_addresses: Default::default(),
             id: ClusterId::from_bytes([1; 32]),
             data_path_port,
             wireguard_port: 51820,

@@ -146,6 +146,9 @@ pub struct NodeDescription {
     /// Address for the nodes that lack the IP version of the others.
     #[serde(default, skip_serializing_if = "is_default")]
     pub second_address: Option<IpAddr>,
+    /// Addresses of the host's interfaces, at most [`Self::ADDRESSES_MAX`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub host_addresses: BTreeSet<IpAddr>,
     /// At most [`BrokenPath::MAX`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub broken_paths: Vec<BrokenPath>,
@@ -171,6 +174,24 @@ impl BrokenPath {
 }
 
 impl NodeDescription {
+    pub const ADDRESSES_MAX: usize = 256;
+
+    /// Returns the addresses at which the host may be reached, besides its VTEP.
+    pub(crate) fn other_addresses(&self) -> impl Iterator<Item = IpAddr> {
+        let private = self.private.iter().flat_map(|own| [own.address.ip(), own.data_path]);
+        let all = self
+            .host_addresses
+            .iter()
+            .copied()
+            .chain(private)
+            .chain(self.second_address)
+            .chain([self.address.ip()]);
+        // Nodes replace the VTEP by the private address if that answers.
+        all.chain([self.data_path]).filter(|address| {
+            *address != self.data_path || self.private.is_some() || self.second_address.is_some()
+        })
+    }
+
     pub const NETWORKS_MAX: usize = 256;
 
     /// Returns the addresses by which all nodes know this one.

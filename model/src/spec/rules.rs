@@ -1,6 +1,10 @@
 //! Rules of a service: whom it accepts on its networks, and where it may connect outside of them.
 
-use std::{fmt, net::IpAddr, ops::RangeInclusive};
+use std::{
+    fmt,
+    net::{IpAddr, Ipv4Addr},
+    ops::RangeInclusive,
+};
 
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
@@ -14,6 +18,8 @@ const ANY: &str = "*";
 const NODES: &str = "host";
 const LOOKUP: &str = "dns";
 const DNS_PORT: u16 = 53;
+/// Azure's WireServer, which is also its DNS server.
+const AZURE: IpAddr = IpAddr::V4(Ipv4Addr::new(168, 63, 129, 16));
 
 /// A missing list allows everything, and an empty one nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,13 +70,20 @@ pub struct Destination<'a> {
 }
 
 /// Returns the prefixes that only a rule for a single address opens: the link-local ones, and the
-/// other addresses at which clouds serve the credentials of a machine.
-pub fn guarded_prefixes() -> [IpNet; 4] {
+/// other addresses at which clouds serve the credentials of a machine. The data sources of cloud-init
+/// have most of these.
+pub fn guarded_prefixes() -> [IpNet; 9] {
     [
         IpNet::new_assert([169, 254, 0, 0].into(), 16),
         IpNet::new_assert([100, 100, 100, 200].into(), 32),
         IpNet::new_assert([0xfe80, 0, 0, 0, 0, 0, 0, 0].into(), 10),
         IpNet::new_assert([0xfd00, 0xec2, 0, 0, 0, 0, 0, 0].into(), 64),
+        AZURE.into(),
+        // Google, Oracle, Scaleway and Akamai.
+        IpNet::new_assert([0xfd20, 0xce, 0, 0, 0, 0, 0, 0x254].into(), 128),
+        IpNet::new_assert([0xfd00, 0xc1, 0, 0, 0, 0, 0xa9fe, 0xa9fe].into(), 128),
+        IpNet::new_assert([0xfd00, 0x42, 0, 0, 0, 0, 0, 0x42].into(), 128),
+        IpNet::new_assert([0xfd00, 0xa9fe, 0xa9fe, 0, 0, 0, 0, 1].into(), 128),
     ]
 }
 
@@ -349,7 +362,15 @@ impl NetworkRules {
         let Some(egress) = self.egress.as_ref().filter(|it| !it.is_empty()) else { return Ok(()) };
         for &address in servers {
             let to = Destination { address, name: None, is_node: false };
-            if !egress.iter().any(|it| it.opens(to, Some((Protocol::Udp, DNS_PORT)))) {
+            let port = Some((Protocol::Udp, DNS_PORT));
+            let is_in_prefix = |rule: &Rule| {
+                matches!(rule.peer, RulePeer::Prefix(net) if net.contains(&address))
+                    && rule.ports.allow(port)
+            };
+            if !egress
+                .iter()
+                .any(|rule| rule.opens(to, port) || address == AZURE && is_in_prefix(rule))
+            {
                 let hint = format!("add the rule {}", Self::for_dns_server(address));
                 return Err(Invalid::new(
                     Field::Egress,
@@ -424,6 +445,7 @@ mod tests {
                 opens(wide, "10.0.0.1", false)
                     && !opens(wide, "10.0.0.1", true)
                     && !opens(wide, "169.254.1.1", false)
+                    && !opens(wide, "168.63.129.16", false)
             );
         }
         assert!(opens("host", "10.0.0.1", true) && opens("10.0.0.1", "10.0.0.1", true));

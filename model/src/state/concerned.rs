@@ -191,7 +191,9 @@ fn moved(node: &Pair<'_, Node>) -> bool {
                 node.spec.role,
             )
         };
-        known(old) != known(new) || old.description.no_vxlan != new.description.no_vxlan
+        known(old) != known(new)
+            || old.description.host_addresses != new.description.host_addresses
+            || old.description.no_vxlan != new.description.no_vxlan
     })
 }
 

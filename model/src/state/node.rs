@@ -338,6 +338,7 @@ fn as_in_0_1_0(description: &NodeDescription) -> NodeDescription {
         disk_full: false,
         asks_for_0_2: None,
         compatibility: None,
+        host_addresses: Default::default(),
         from_0_2: false,
         was_open: false,
         second_address: None,

@@ -28,6 +28,8 @@ pub(super) fn compile(host: &mut Objects, dataplane: &Dataplane, focus: &Focus) 
                 (nodes.entry(port).or_default(), outside.entry(port).or_default());
             match *peer {
                 RulePeer::Nodes => nodes.extend(everything),
+                RulePeer::Prefix(net) | RulePeer::Outside(net)
+                    if net.addr().is_ipv4() != from.is_ipv4() => {}
                 RulePeer::Prefix(net) if net.prefix_len() == net.max_prefix_len() => {
                     nodes.push(net);
                     outside.push(net);

@@ -29,6 +29,9 @@ fn guard(host: &mut Objects, underlay: &Underlay, dataplane: &Dataplane) {
     }
     put(host, element(Set::Vxlan, vec![Field::Port(underlay.port)]));
     put(host, address_in(underlay.vtep, Set::Vtep4, Set::Vtep6));
+    for address in &underlay.hosts {
+        put(host, address_in(*address, Set::Hosts4, Set::Hosts6));
+    }
     for member in &underlay.members {
         put(host, address_in(*member, Set::Members4, Set::Members6));
     }

@@ -14,7 +14,12 @@ mod rules;
 fn small() -> Dataplane {
     let vtep = |n: u8| IpAddr::from([192, 0, 2, n]);
     let mut state = Dataplane {
-        underlay: Some(Underlay { vtep: vtep(1), port: 4789, members: [vtep(1), vtep(2)].into() }),
+        underlay: Some(Underlay {
+            hosts: Default::default(),
+            vtep: vtep(1),
+            port: 4789,
+            members: [vtep(1), vtep(2)].into(),
+        }),
         ..Dataplane::default()
     };
     let far: IpAddr = "10.1.0.3".parse().unwrap();

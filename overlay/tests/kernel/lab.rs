@@ -190,7 +190,12 @@ impl Lab {
         let members: BTreeSet<IpAddr> = (1..=count).map(vtep).collect();
         for (index, node) in lab.nodes.iter_mut().enumerate() {
             let members = members.clone();
-            node.desired.underlay = Some(Underlay { vtep: vtep(index + 1), port: 4789, members });
+            node.desired.underlay = Some(Underlay {
+                hosts: Default::default(),
+                vtep: vtep(index + 1),
+                port: 4789,
+                members,
+            });
         }
         lab
     }

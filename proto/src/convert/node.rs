@@ -186,6 +186,7 @@ pub fn description(description: &NodeDescription) -> v1::NodeDescription {
         from_0_2,
         was_open,
         second_address,
+        host_addresses,
         broken_paths,
         // Only the leader sets this.
         stopped: _,
@@ -226,6 +227,7 @@ pub fn description(description: &NodeDescription) -> v1::NodeDescription {
         compatibility,
         from_0_2,
         was_open,
+        host_addresses: host_addresses.iter().map(ToString::to_string).collect(),
         second_address: second_address.map(|it| it.to_string()).unwrap_or_default(),
         broken_paths: broken_paths.iter().map(broken_path).collect(),
     }
@@ -276,6 +278,7 @@ pub fn description_of(wire: &v1::NodeDescription) -> Result<NodeDescription, Inv
         from_0_2,
         was_open,
         second_address,
+        host_addresses,
         broken_paths,
     } = wire.clone();
     let clean = hostname.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b));
@@ -352,6 +355,11 @@ pub fn description_of(wire: &v1::NodeDescription) -> Result<NodeDescription, Inv
         from_0_2,
         was_open,
         second_address: second_address.parse().ok(),
+        host_addresses: host_addresses
+            .iter()
+            .take(NodeDescription::ADDRESSES_MAX)
+            .flat_map(|text| text.parse())
+            .collect(),
         broken_paths: broken_paths
             .into_iter()
             .filter_map(broken_path_of)
@@ -440,6 +448,7 @@ mod tests {
             disk_full: true,
             asks_for_0_2: Some(false),
             compatibility: Some(3),
+            host_addresses: "192.0.2.9".parse().into_iter().collect(),
             from_0_2: true,
             was_open: true,
             second_address: "2001:db8::1".parse().ok(),

@@ -199,6 +199,7 @@ impl<'a> AssignmentIndex<'a> {
             vtep: node.data_path,
             port: cluster.data_path_port,
             members: BTreeSet::clone(&cluster.members),
+            hosts: BTreeSet::clone(&cluster.host_addresses),
         };
         let networks = self
             .networks

@@ -211,7 +211,8 @@ pub(crate) fn node_addresses(index: &AssignmentIndex<'_>) -> BTreeSet<IpAddr> {
         .flatten()
         .filter_map(|it| crate::host::facts::ip(it.address?));
     let gateways = index.networks.values().flat_map(|it| &it.subnets).map(|(_, gateway)| *gateway);
-    own.chain(gateways).chain(index.members()).collect()
+    let others = index.cluster.iter().flat_map(|cluster| cluster.host_addresses.iter().copied());
+    own.chain(gateways).chain(index.members()).chain(others).collect()
 }
 
 impl weft_dns::server::Egress for Traffic {

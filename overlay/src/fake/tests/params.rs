@@ -123,7 +123,12 @@ fn addresses(number: usize, host: usize) -> Vec<IpAddr> {
 pub(super) fn dataplane(params: &Params) -> Dataplane {
     let vtep = |n: u8| ip(format!("192.0.2.{n}"));
     let members: BTreeSet<IpAddr> = (1..=4).map(vtep).collect();
-    let underlay = params.underlay.map(|n| Underlay { vtep: vtep(n), port: 4789, members });
+    let underlay = params.underlay.map(|n| Underlay {
+        hosts: Default::default(),
+        vtep: vtep(n),
+        port: 4789,
+        members,
+    });
     let mut networks = BTreeMap::new();
     for number in (0..3).filter(|number| params.networks[*number]) {
         let remotes = (0..params.remotes).map(|n| {

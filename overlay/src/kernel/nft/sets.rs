@@ -176,6 +176,10 @@ sets! {
     Members4 = Host "members4" [V4] => [];
     /// The same, IPv6.
     Members6 = Host "members6" [V6] => [];
+    /// The other addresses of the cluster members.
+    Hosts4 = Host "hosts4" [V4] => [];
+    /// The same, IPv6.
+    Hosts6 = Host "hosts6" [V6] => [];
     /// Address and TCP port of the host to the address and port of a sandbox.
     PublishedTcp4 = Host "published_tcp4" [V4 Port] => [V4 Port];
     /// The same for UDP.

@@ -21,28 +21,39 @@ pub(super) struct Repairs {
     objects: BTreeSet<String>,
     count: u32,
     last: Option<Instant>,
+    /// Whether the node enforces rules or policies. A pause would leave them off.
+    has_filters: bool,
 }
 
 impl Repairs {
     pub(super) fn record(&mut self, repaired: BTreeSet<String>, now: Instant) {
         let is_over = |last| now.duration_since(last) > self.pause() + SERIES;
         if self.last.is_none_or(is_over) {
-            *self = Self::default();
+            *self = Self { has_filters: self.has_filters, ..Self::default() };
         }
         if repaired.is_empty() {
             return;
         }
         let again: BTreeSet<_> = repaired.intersection(&self.objects).cloned().collect();
         if again.is_empty() {
-            *self = Self { objects: repaired, count: 1, last: Some(now) };
+            *self = Self { objects: repaired, count: 1, last: Some(now), ..*self };
         } else {
-            *self = Self { objects: again, count: self.count.saturating_add(1), last: Some(now) };
+            *self = Self {
+                objects: again,
+                count: self.count.saturating_add(1),
+                last: Some(now),
+                ..*self
+            };
         }
+    }
+
+    pub(super) fn set_filters(&mut self, desired: &weft_overlay::Dataplane) {
+        self.has_filters = !(desired.protected.is_empty() && desired.restricted.is_empty());
     }
 
     /// Returns how long changes of the kernel are ignored after a repair.
     pub(super) fn pause(&self) -> Duration {
-        match self.count.checked_sub(AT_ONCE) {
+        match self.count.checked_sub(AT_ONCE).filter(|_| !self.has_filters) {
             Some(more) => Backoff::new(FIRST, LONGEST).delay(more),
             None => Duration::ZERO,
         }
@@ -72,6 +83,10 @@ mod tests {
         }
         assert_eq!(pauses, [0, 0, 1, 4, 16, 30, 30, 30, 30, 30, 30, 30]);
         assert_eq!(repairs.contested(), Some("eth0"));
+        repairs.has_filters = true;
+        repairs.record(objects(&["eth0"]), now);
+        assert_eq!((repairs.pause(), repairs.contested()), (Duration::ZERO, Some("eth0")));
+        repairs.has_filters = false;
         repairs.record(objects(&["another"]), now);
         assert_eq!((repairs.pause(), repairs.contested()), (Duration::ZERO, None));
         for _ in 0..9 {

@@ -132,6 +132,7 @@ impl<K: HostKernel> Loop<K> {
             let sandbox_errors = SandboxErrors::new(&desired, &report, |id| {
                 view.network_name(id.parse().ok()?).cloned()
             });
+            self.repairs.set_filters(&desired);
             self.note_repairs(&report.repaired);
             self.publish_status(&seen, &report, &sandbox_errors, began.elapsed());
             let wait = if report.is_settled() {
