@@ -117,6 +117,16 @@ if [ "$what" = lab ] && [ ! -d $etcd ]; then
   "${root[@]}" find "$downloads/etcd" -name '*.deb' -exec dpkg-deb -x {} $etcd.new ';'
   "${root[@]}" mv $etcd.new $etcd
 fi
+# So is haproxy, which stands in front of routes.
+balancer=$clients/balancer
+if [ "$what" = lab ] && [ ! -d $balancer ]; then
+  mkdir -p "$downloads/balancer/partial"
+  "${root[@]}" apt-get update -qq
+  "${root[@]}" apt-get install -y -qq --no-install-recommends --download-only --reinstall -o APT::Sandbox::User=root \
+    -o "Dir::Cache::archives=$downloads/balancer" haproxy </dev/null >/dev/null
+  "${root[@]}" find "$downloads/balancer" -name '*.deb' -exec dpkg-deb -x {} $balancer.new ';'
+  "${root[@]}" mv $balancer.new $balancer
+fi
 # So are sshd and sudo, which only the hosts of tests get.
 logins=$clients/logins
 if [ "$what" = lab ] && [ ! -d $logins ]; then

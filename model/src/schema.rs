@@ -103,6 +103,7 @@ const ADVISORY: &[(&str, &str)] = &[
     ("ServiceItem", "stack"),
     ("ServiceItem", "ports"),
     ("ServiceNames", "audience"),
+    ("RoutesItem", "draining"),
     ("ClusterItem", "host_addresses"),
     ("Change", "host_addresses"),
     ("EndpointItem", "has_node_name"),

@@ -267,7 +267,7 @@ pub struct LeaveArgs {
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("setting").required(true).multiple(true)
-    .args(["task_history_limit", "cert_expiry", "encrypt_overlays", "wireguard_port", "key_rotation", "autolock", "daemon_grace_period", "allow_faults", "acme_directory", "acme_ca", "trusted_proxy"]))]
+    .args(["task_history_limit", "cert_expiry", "encrypt_overlays", "wireguard_port", "key_rotation", "autolock", "daemon_grace_period", "allow_faults", "acme_directory", "acme_ca", "trusted_proxy", "proxy_protocol"]))]
 pub struct UpdateArgs {
     /// Task history retention limit per slot
     #[arg(long, value_name = "N")]
@@ -293,9 +293,12 @@ pub struct UpdateArgs {
     /// ACME server for the certificates of routes; "" selects Let's Encrypt
     #[arg(long, value_name = "URL")]
     pub acme_directory: Option<String>,
-    /// Load balancers or CDN in front of the routes; replaces the list, and "" clears it
+    /// HTTP proxies that write X-Forwarded-For themselves, and no balancers that pass TCP; replaces the list, and "" clears it
     #[arg(long, value_name = "CIDR", value_delimiter = ',')]
     pub trusted_proxy: Vec<String>,
+    /// Load balancers that pass TCP and send the PROXY protocol; replaces the list, and "" clears it
+    #[arg(long, value_name = "CIDR", value_delimiter = ',')]
+    pub proxy_protocol: Vec<String>,
     /// Root certificate of a private ACME server; "" removes it
     #[arg(long, value_name = "FILE")]
     pub acme_ca: Option<String>,

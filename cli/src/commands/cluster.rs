@@ -217,6 +217,7 @@ async fn update(client: &Client, args: &UpdateArgs, context: &mut Context<'_>) -
     let request = v1::UpdateClusterRequest {
         acme_directory: args.acme_directory.clone(),
         trusted_proxies: args.trusted_proxy.clone(),
+        proxy_protocol: args.proxy_protocol.clone(),
         acme_ca: args.acme_ca.as_deref().map(read).transpose()?,
         task_history_limit: args.task_history_limit,
         cert_expiry: args.cert_expiry.map(duration),

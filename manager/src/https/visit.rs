@@ -92,16 +92,12 @@ impl<'a> Visit<'a> {
         certificate: Option<&CertificateDer<'static>>,
     ) -> Result<(), String> {
         let path = if route.path.is_empty() { "/" } else { &route.path };
-        let answers = if let Some(certificate) = certificate {
-            let fetch = |stream: TcpStream| async move {
-                let name = ServerName::try_from(self.host.clone()).map_err(io::Error::other)?;
-                let stream = Pinned::connector(certificate).connect(name, stream).await?;
-                self.request(stream, Method::HEAD, path).await
-            };
-            self.each(HTTPS_PORT, fetch).await?
-        } else {
-            let fetch = self.each(HTTP_PORT, |stream| self.request(stream, Method::HEAD, path));
-            tokio::try_join!(self.cluster(), fetch)?.1
+        let direct = self.directly(path, certificate).await;
+        let has_proxies =
+            self.state.cluster().is_some_and(|cluster| !cluster.spec.trusted_proxies.is_empty());
+        let answers = match direct {
+            Err(why) if has_proxies => self.through_proxy(path).await.ok_or(why)?,
+            direct => direct?,
         };
         // A program need not implement HEAD.
         let failed = |it: &StatusCode| it.is_server_error() && *it != StatusCode::NOT_IMPLEMENTED;
@@ -113,6 +109,41 @@ impl<'a> Visit<'a> {
             Some(status) => Err(format!("the answer is {status}")),
             None => Ok(()),
         }
+    }
+
+    async fn directly(
+        &self,
+        path: &str,
+        certificate: Option<&CertificateDer<'static>>,
+    ) -> Result<Vec<(StatusCode, Bytes)>, String> {
+        if certificate.is_some() {
+            return self.over_tls(&Method::HEAD, path, certificate).await;
+        }
+        let fetch = self.each(HTTP_PORT, |stream| self.request(stream, Method::HEAD, path));
+        Ok(tokio::try_join!(self.cluster(), fetch)?.1)
+    }
+
+    /// A proxy that ends TLS has a certificate of its own, so the cluster is known by its answer.
+    async fn through_proxy(&self, path: &str) -> Option<Vec<(StatusCode, Bytes)>> {
+        let id = self.state.cluster()?.id.to_string();
+        let probe = format!("/.well-known/acme-challenge/{PROBE_TOKEN}");
+        let answers = self.over_tls(&Method::GET, &probe, None).await.ok()?;
+        answers.iter().all(|(_, body)| *body == id).then_some(())?;
+        self.over_tls(&Method::HEAD, path, None).await.ok()
+    }
+
+    async fn over_tls(
+        &self,
+        method: &Method,
+        path: &str,
+        certificate: Option<&CertificateDer<'static>>,
+    ) -> Result<Vec<(StatusCode, Bytes)>, String> {
+        let fetch = |stream: TcpStream| async move {
+            let name = ServerName::try_from(self.host.clone()).map_err(io::Error::other)?;
+            let stream = Pinned::connector(certificate).connect(name, stream).await?;
+            self.request(stream, method.clone(), path).await
+        };
+        self.each(HTTPS_PORT, fetch).await
     }
 
     async fn each<T, F: Future<Output = io::Result<T>>>(
@@ -170,13 +201,14 @@ impl<'a> Visit<'a> {
 
 /// Accepts exactly one certificate. The managers need not trust the authority that clients do.
 #[derive(Debug)]
-struct Pinned(CertificateDer<'static>, WebPkiSupportedAlgorithms);
+struct Pinned(Option<CertificateDer<'static>>, WebPkiSupportedAlgorithms);
 
 impl Pinned {
-    fn connector(certificate: &CertificateDer<'static>) -> tokio_rustls::TlsConnector {
+    /// Without a certificate, any is accepted.
+    fn connector(certificate: Option<&CertificateDer<'static>>) -> tokio_rustls::TlsConnector {
         let builder = super::tls_client();
         let algorithms = builder.crypto_provider().signature_verification_algorithms;
-        let verifier = Arc::new(Self(certificate.clone(), algorithms));
+        let verifier = Arc::new(Self(certificate.cloned(), algorithms));
         let builder = builder.dangerous().with_custom_certificate_verifier(verifier);
         Arc::new(builder.with_no_client_auth()).into()
     }
@@ -192,7 +224,11 @@ impl ServerCertVerifier for Pinned {
         _: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
         let other = || rustls::Error::General("the server has another certificate".to_owned());
-        (*leaf == self.0).then(ServerCertVerified::assertion).ok_or_else(other)
+        self.0
+            .as_ref()
+            .is_none_or(|own| own == leaf)
+            .then(ServerCertVerified::assertion)
+            .ok_or_else(other)
     }
 
     fn verify_tls12_signature(

@@ -46,20 +46,32 @@ fn logins(state: &State, route: &Route) -> BTreeSet<String> {
         .collect()
 }
 
+fn named_proxies(state: &State) -> BTreeSet<IpNet> {
+    let spec = state.cluster().map(|cluster| &cluster.spec);
+    spec.iter()
+        .flat_map(|spec| spec.trusted_proxies.iter().chain(&spec.proxy_protocol))
+        .copied()
+        .collect()
+}
+
 /// Returns the proxies that may newly say who their client is.
 fn new_proxies(before: &State, after: &State) -> Option<String> {
     let [old, new] = [&before.cluster()?.spec, &after.cluster()?.spec];
-    let by_header = added(&old.trusted_proxies, &new.trusted_proxies)?;
-    Some(format!("believes X-Forwarded-For from {by_header}"))
+    let by_header = added(&old.trusted_proxies, &new.trusted_proxies)
+        .map(|peers| format!("believes X-Forwarded-For from {peers}"));
+    let by_protocol = added(&old.proxy_protocol, &new.proxy_protocol)
+        .map(|peers| format!("believes the PROXY protocol from {peers}"));
+    some_of(by_header.into_iter().chain(by_protocol))
 }
 
 pub(super) fn openings(before: &State, after: &State) -> Vec<Opening> {
     let proxies = new_proxies(before, after);
+    let forgotten = &named_proxies(before) - &named_proxies(after);
     let is_rerouted = before.changed_services(after).iter().any(|pair| match pair.both() {
         Some((old, new)) => old.spec.routes != new.spec.routes,
         None => pair.any().any(|service| !service.spec.routes.is_empty()),
     });
-    if !(is_rerouted || proxies.is_some() || before.changes_hosts(after))
+    if !(is_rerouted || proxies.is_some() || !forgotten.is_empty() || before.changes_hosts(after))
         || !before.routes().any(|(_, route)| route.is_guarded())
     {
         return Vec::new();
@@ -103,6 +115,13 @@ pub(super) fn openings(before: &State, after: &State) -> Vec<Opening> {
         }
         if let Some(text) = proxies.as_ref().filter(|_| !new.allow.is_empty()) {
             add(Guard::Allow, text);
+        }
+        // All visitors of a proxy that is no longer named have its address.
+        let is_allowed = |proxy: &&IpNet| {
+            new.allow.iter().any(|net| net.contains(*proxy) || proxy.contains(net))
+        };
+        if let Some(peers) = some_of(forgotten.iter().filter(is_allowed)) {
+            add(Guard::Allow, &format!("allows all who come through {peers}"));
         }
         if old.basic_auth.is_empty() {
             continue;

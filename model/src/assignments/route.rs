@@ -31,6 +31,11 @@ pub struct RoutesItem {
     pub passwords: BTreeMap<String, (String, Vec<[u8; 32]>)>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub trusted_proxies: Vec<IpNet>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub proxy_protocol: Vec<IpNet>,
+    /// Whether the receiving node is drained.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub draining: bool,
 }
 
 /// The host of some routes. Unlike secrets it is saved on the node's disk, so that HTTPS works after
@@ -67,7 +72,7 @@ impl State {
             guarded.flat_map(|route| route.wildcard().into_iter().chain([route.host.clone()])),
         );
         for service in self.publishing_services().filter(|it| !it.spec.routes.is_empty()) {
-            let mut item = self.routes_item(service);
+            let mut item = self.routes_item(service, own);
             item.routes.retain(|route| !withheld.contains(&route.host));
             items.insert(Key::Routes(service.id), Item::Routes(item));
         }
@@ -91,7 +96,7 @@ impl State {
         }
     }
 
-    fn routes_item(&self, service: &Service) -> RoutesItem {
+    fn routes_item(&self, service: &Service, own: &Node) -> RoutesItem {
         let ports = service.spec.routed_ports();
         let earlier = self.tasks_of(service.id).filter(|task| {
             task.is_live() && task.spec_version != service.spec_version && task.routes != ports
@@ -111,6 +116,11 @@ impl State {
             routes: service.spec.routes.clone(),
             earlier: earlier.collect(),
             passwords: passwords.collect(),
+            draining: own.spec.availability == crate::spec::Availability::Drain,
+            proxy_protocol: self
+                .cluster()
+                .map(|cluster| cluster.spec.proxy_protocol.clone())
+                .unwrap_or_default(),
             trusted_proxies: self
                 .cluster()
                 .map(|it| it.spec.trusted_proxies.clone())

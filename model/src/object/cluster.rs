@@ -51,6 +51,9 @@ pub struct ClusterSpec {
     /// Proxies in front of the routes, which tell the address of the client.
     #[serde(default, skip_serializing_if = "is_default")]
     pub trusted_proxies: Vec<IpNet>,
+    /// Load balancers that begin their connections to the routes with the PROXY protocol.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub proxy_protocol: Vec<IpNet>,
     /// Whether administrators may add faults.
     #[serde(default, skip_serializing_if = "is_default")]
     pub allow_faults: bool,
@@ -100,6 +103,7 @@ impl Default for ClusterSpec {
             acme_directory: None,
             acme_ca: None,
             trusted_proxies: Vec::new(),
+            proxy_protocol: Vec::new(),
             allow_faults: false,
             encrypt_ingress: false,
             daemon_grace_period: None,

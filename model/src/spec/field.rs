@@ -225,6 +225,7 @@ fields! {
     AcmeDirectory: Setting("acme-directory"),
     AcmeCa: Setting("acme-ca"),
     TrustedProxy: Setting("trusted-proxy"),
+    ProxyProtocol: Setting("proxy-protocol"),
     DaemonGracePeriod: Setting("daemon-grace-period"),
     DownAfter: Setting("down-after"),
     SwarmTuning: Phrase("swarm tuning"),

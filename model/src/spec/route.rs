@@ -91,6 +91,11 @@ impl Route {
         Some(format!("*.{}", self.host.split_once('.')?.1))
     }
 
+    /// Returns whether the route has a password, which only a proxy can receive over HTTPS.
+    pub fn needs_https_proxy(&self) -> bool {
+        !self.basic_auth.is_empty() && self.tls == RouteTls::Off
+    }
+
     pub fn is_guarded(&self) -> bool {
         !self.allow.is_empty() || !self.basic_auth.is_empty()
     }
@@ -98,9 +103,6 @@ impl Route {
     fn check_options(&self) -> Result<(), Invalid> {
         let invalid =
             |reason: &str, hint: &str| Err(Invalid::new(Field::Route, self, reason).hint(hint));
-        if !self.basic_auth.is_empty() && self.tls == RouteTls::Off {
-            return invalid("would send passwords in the clear", "turn TLS on");
-        }
         if self.redirect.is_empty() {
             return Ok(());
         }

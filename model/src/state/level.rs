@@ -29,6 +29,8 @@ const DEVICE_MOVES: Level = 3;
 const ROUTERS: Level = 3;
 /// Level from which the WireGuard port can be changed while networks use it.
 pub(super) const WIREGUARD_PORT_MOVES: Level = 3;
+/// Level from which edges ask for a password only over HTTPS.
+const PASSWORDS_BEHIND_PROXIES: Level = 4;
 /// Level that allows secrets and configs.
 const SECRETS: Level = 1;
 /// Level from which an unreachable manager can be demoted however many others are unreachable.
@@ -131,6 +133,14 @@ impl State {
             return Some((
                 team::OWNERS_LEVEL,
                 "a user's connection to nodes, or alias on a shared network,".to_owned(),
+            ));
+        }
+        let mut routes =
+            proposal.commands.iter().filter_map(service_spec).flat_map(|spec| &spec.routes);
+        if !is_above(PASSWORDS_BEHIND_PROXIES) && routes.any(|route| route.needs_https_proxy()) {
+            return Some((
+                PASSWORDS_BEHIND_PROXIES,
+                "a password on a route without TLS".to_owned(),
             ));
         }
         if !is_above(DEVICE_MOVES)

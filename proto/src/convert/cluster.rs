@@ -47,6 +47,7 @@ pub fn spec(spec: &ClusterSpec) -> v1::ClusterSpec {
         acme_directory,
         acme_ca,
         trusted_proxies,
+        proxy_protocol,
         // The API shows the ingress network itself.
         manual_ingress: _,
         encrypt_ingress: _,
@@ -65,6 +66,7 @@ pub fn spec(spec: &ClusterSpec) -> v1::ClusterSpec {
         autolock: autolock.is_some(),
         acme_directory: acme_directory.unwrap_or_default(),
         acme_ca: acme_ca.unwrap_or_default(),
+        proxy_protocol: proxy_protocol.iter().map(ToString::to_string).collect(),
         trusted_proxies: trusted_proxies.iter().map(ToString::to_string).collect(),
         allow_faults,
         swarm_tuning: Some(v1::SwarmTuning { values: swarm_tuning }),
@@ -140,6 +142,7 @@ pub fn spec_of_update(
         acme_directory,
         acme_ca,
         trusted_proxies,
+        proxy_protocol,
         // The caller reads the rest.
         autolock: _,
         version: _,
@@ -155,9 +158,14 @@ pub fn spec_of_update(
     let given = |text: &String| !text.is_empty();
     next.acme_directory = acme_directory.or(next.acme_directory).filter(given);
     next.acme_ca = acme_ca.or(next.acme_ca).filter(given);
-    if !trusted_proxies.is_empty() {
-        let texts = Vec::from_iter(trusted_proxies.into_iter().filter(given));
-        next.trusted_proxies = super::route::prefixes(Field::TrustedProxy, &texts)?;
+    for (field, list, texts) in [
+        (Field::TrustedProxy, &mut next.trusted_proxies, trusted_proxies),
+        (Field::ProxyProtocol, &mut next.proxy_protocol, proxy_protocol),
+    ] {
+        if !texts.is_empty() {
+            *list =
+                super::route::prefixes(field, &Vec::from_iter(texts.into_iter().filter(given)))?;
+        }
     }
     next.encrypt_overlays = encrypt_overlays.unwrap_or(next.encrypt_overlays);
     if let Some(port) = wireguard_port {

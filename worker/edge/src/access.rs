@@ -39,6 +39,9 @@ pub fn admit(guard: &Guard, origin: &Origin, headers: &mut HeaderMap) -> Result<
     if !guard.allow.is_empty() && !guard.allow.iter().any(|net| net.contains(&origin.address)) {
         return Err(Refusal::Address);
     }
+    if guard.passwords.is_some() && !origin.secure {
+        return Err(Refusal::Insecure);
+    }
     guard.passwords.as_ref().map_or(Some(()), |it| log_in(it, headers)).ok_or(Refusal::Password)
 }
 

@@ -22,6 +22,10 @@ pub struct Config {
     pub cluster: Option<String>,
     /// Peers whose `X-Forwarded-For` and `X-Forwarded-Proto` count.
     pub trusted_proxies: Vec<IpNet>,
+    /// Peers that begin each connection with the PROXY protocol.
+    pub balancers: Vec<IpNet>,
+    /// Whether balancers should stop using this node.
+    pub draining: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

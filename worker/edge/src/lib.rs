@@ -25,6 +25,7 @@ mod journal;
 mod listener;
 mod message;
 mod options;
+mod preamble;
 mod process;
 mod proxy;
 mod refusal;

@@ -38,8 +38,18 @@ pub async fn accept(socket: TcpListener, tls: Option<Arc<ServerConfig>>, shared:
 }
 
 /// The steps are boxed, so that a connection does not keep the memory of those that are over.
-async fn serve(stream: TcpStream, tls: Option<Arc<ServerConfig>>, proxy: Proxy) -> io::Result<()> {
+async fn serve(
+    mut stream: TcpStream,
+    tls: Option<Arc<ServerConfig>>,
+    mut proxy: Proxy,
+) -> io::Result<()> {
     tune(&stream)?;
+    if proxy.is_from_balancer() {
+        let client =
+            timeout(proxy.shared.limits.greeting, Box::pin(crate::preamble::client(&mut stream)))
+                .await??;
+        proxy.pass_for(client)?;
+    }
     let Some(tls) = tls else {
         Box::pin(connection::serve(stream, false, proxy)).await;
         return Ok(());

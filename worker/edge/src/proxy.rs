@@ -33,12 +33,16 @@ use crate::{
 
 /// Most tasks that are tried for one request.
 const ATTEMPTS: usize = 8;
+/// Tells a load balancer whether to use this node, with any host.
+const HEALTH_PATH: &str = "/.well-known/weft/health";
 
 /// What the requests of one connection have in common.
 pub struct Proxy {
     pub shared: Arc<Shared>,
     pub activity: Arc<Activity>,
     origin: Origin,
+    /// Whether a balancer has named the client in `origin`.
+    is_passed_on: bool,
     _ticket: Ticket,
 }
 
@@ -52,7 +56,51 @@ struct Trail {
 
 impl Proxy {
     pub fn new(shared: Arc<Shared>, origin: Origin, ticket: Ticket) -> Self {
-        Self { shared, activity: Arc::default(), origin, _ticket: ticket }
+        Self { shared, activity: Arc::default(), origin, is_passed_on: false, _ticket: ticket }
+    }
+
+    /// Returns whether the peer has yet to name its client with the PROXY protocol.
+    pub fn is_from_balancer(&self) -> bool {
+        !self.is_passed_on
+            && self
+                .shared
+                .table
+                .load()
+                .balancers
+                .iter()
+                .any(|net| net.contains(&self.origin.address))
+    }
+
+    pub fn pass_for(&mut self, client: Option<IpAddr>) -> std::io::Result<()> {
+        if let Some(client) = client {
+            let secure = self.origin.secure;
+            self.origin = Origin::new(client, if secure { 443 } else { 80 }, secure)
+                .map_err(std::io::Error::other)?;
+            self.is_passed_on = true;
+        }
+        Ok(())
+    }
+
+    /// Answers the health check of a balancer. Many ask for `/` at the node's address, or name no host.
+    fn health(&self, request: &Request<Incoming>) -> Option<Response<Answer>> {
+        let table = self.shared.table.load();
+        let is_default_check = || {
+            table
+                .trusted_proxies
+                .iter()
+                .chain(&table.balancers)
+                .any(|net| net.contains(&self.origin.address))
+                && !request.headers().contains_key("x-forwarded-for")
+                && headers::check(request).ok().is_none_or(|host| {
+                    host.name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
+                        && table.find(&host.name, "/").is_err()
+                })
+        };
+        let path = request.uri().path();
+        (path == HEALTH_PATH || path == "/" && is_default_check()).then(|| match table.draining {
+            true => text(StatusCode::SERVICE_UNAVAILABLE, "draining\n".to_owned()),
+            false => text(StatusCode::OK, "ok\n".to_owned()),
+        })
     }
 
     pub async fn answer(self: &Arc<Self>, request: Request<Incoming>) -> Response<Answer> {
@@ -98,6 +146,13 @@ impl Proxy {
         mut request: Request<Incoming>,
         trail: &mut Trail,
     ) -> Result<Response<Answer>, Refusal> {
+        if let Some(response) = self.health(&request) {
+            return Ok(response);
+        }
+        // If this worked, nobody would notice that visitors can write the header of the protocol themselves.
+        if self.is_from_balancer() {
+            return Err(Refusal::NoClient);
+        }
         let host = headers::check(&request)?;
         let forwarded = access::behind_proxy(
             &self.origin,

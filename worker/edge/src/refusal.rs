@@ -22,6 +22,10 @@ pub enum Refusal {
     Address,
     #[error("the route needs a user name and password")]
     Password,
+    #[error("the load balancer must name its client with the PROXY protocol")]
+    NoClient,
+    #[error("the route has a password, and needs HTTPS")]
+    Insecure,
     #[error("no route for this host and path")]
     NoRoute,
     #[error("the service has no task that is ready")]
@@ -39,7 +43,7 @@ impl Refusal {
             Self::SlowUpload => StatusCode::REQUEST_TIMEOUT,
             Self::Headers => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
             Self::Connect => StatusCode::METHOD_NOT_ALLOWED,
-            Self::Address => StatusCode::FORBIDDEN,
+            Self::Address | Self::NoClient | Self::Insecure => StatusCode::FORBIDDEN,
             Self::Password => StatusCode::UNAUTHORIZED,
             Self::NoRoute => StatusCode::NOT_FOUND,
             Self::NoTask => StatusCode::SERVICE_UNAVAILABLE,

@@ -32,6 +32,8 @@ pub struct Table {
     challenges: BTreeMap<String, String>,
     pub cluster: Option<String>,
     pub trusted_proxies: Vec<IpNet>,
+    pub balancers: Vec<IpNet>,
+    pub draining: bool,
     pub unusable: BTreeMap<String, String>,
 }
 
@@ -52,6 +54,8 @@ impl Table {
             challenges: config.challenges.clone(),
             cluster: config.cluster.clone(),
             trusted_proxies: config.trusted_proxies.clone(),
+            balancers: config.balancers.clone(),
+            draining: config.draining,
             ..Self::default()
         };
         for route in &config.routes {

@@ -76,6 +76,7 @@ objects! {
         "WireguardPort" wireguard_port: Option<u32> [omitempty unsupported],
         "ACMEDirectory" acme_directory: String [omitempty unsupported],
         "TrustedProxies" trusted_proxies: Vec<String> [omitempty unsupported],
+        "ProxyProtocol" proxy_protocol: Vec<String> [omitempty unsupported],
         "AllowFaults" allow_faults: Option<bool> [omitempty unsupported],
     }
 
@@ -131,6 +132,7 @@ impl Swarm {
             daemon_grace_period: _,
             acme_directory,
             trusted_proxies,
+            proxy_protocol,
             acme_ca: _,
             allow_faults,
         } = spec.unwrap_or_default();
@@ -153,6 +155,7 @@ impl Swarm {
                     allow_faults: Some(allow_faults),
                     acme_directory,
                     trusted_proxies,
+                    proxy_protocol,
                 },
                 dispatcher: Dispatcher::default(),
                 raft: Raft::default(),

@@ -20,6 +20,8 @@ impl AssignmentIndex<'_> {
         let (serving, mut config) = (self.serving_on_ingress(), Config::default());
         for (service, item) in &self.routes {
             config.trusted_proxies.clone_from(&item.trusted_proxies);
+            config.balancers.clone_from(&item.proxy_protocol);
+            config.draining = item.draining;
             for route in &item.routes {
                 let name = route.to_string();
                 let tasks = serving.get(service).into_iter().flatten().filter_map(|(id, task)| {

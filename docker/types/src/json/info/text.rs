@@ -95,6 +95,9 @@ fn cluster_lines(text: &mut Lines, info: &v1::InfoResponse) {
         if !cluster.trusted_proxies.is_empty() {
             text.line(1, "Trusted Proxies", cluster.trusted_proxies.join(", "));
         }
+        if !cluster.proxy_protocol.is_empty() {
+            text.line(1, "PROXY Protocol", cluster.proxy_protocol.join(", "));
+        }
         if !cluster.acme_directory.is_empty() {
             text.line(1, "ACME Directory", &cluster.acme_directory);
         }
