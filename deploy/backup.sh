@@ -6,6 +6,8 @@
 #   KEEP=7             number of backups to keep; older ones are removed only after a complete one
 set -eu
 umask 077
+# The PATH of cron lacks it.
+PATH=$PATH:/usr/local/bin
 dir=${1:-/var/backups/weft} keep=${KEEP:-7} name=$(date -u +%Y-%m-%dT%H%M%SZ)
 case $keep in 0* | *[!0-9]*) echo "error: KEEP must be a number of at least 1" >&2; exit 2 ;; esac
 mkdir -p "$dir"

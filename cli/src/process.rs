@@ -222,6 +222,7 @@ impl Way {
         scope: Scope,
         context: &mut Context<'_>,
     ) -> Result<Result<Client, Error>> {
+        contexts::use_proxy(&connection.host);
         Ok(match self {
             Self::Context(selected) => {
                 let result = selected.connect(connection, scope, context.err).await;

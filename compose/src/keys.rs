@@ -146,8 +146,9 @@ const ATTACHMENT: Shape = Object(&[
 ]);
 
 const ROUTE: Shape = Object(&[
-    ("name certificate redirect basic-auth", Text),
-    ("allow", TEXTS),
+    ("name certificate redirect", Text),
+    ("basic-auth", Explicit(&Text)),
+    ("allow", Explicit(&TEXTS)),
     ("port", Integer),
     ("tls", Boolean),
 ]);

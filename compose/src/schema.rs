@@ -113,8 +113,14 @@ impl Checker<'_> {
                 None if key.starts_with("x-") => {}
                 None => return Err(unknown(&key, &node, keys)),
                 Some(Shape::Explicit(_)) if node.is_null() && node.tag != Tag::Reset => {
-                    return Err(expected(&node, "a list")
-                        .hint("write [] to allow nothing, or remove the key to allow everything"));
+                    return Err(match key.starts_with("x-") {
+                        true => expected(&node, "a list").hint(
+                            "write [] to allow nothing, or remove the key to allow everything",
+                        ),
+                        false => node
+                            .diagnostic("is empty")
+                            .hint("give it a value, or remove the key to allow everybody"),
+                    });
                 }
                 Some(_) if node.is_null() && node.tag != Tag::Reset => {}
                 Some(Shape::Comment) => {}

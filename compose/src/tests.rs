@@ -54,6 +54,7 @@ fn variables_are_substituted() {
         ("$$SET $1 $(id) é$", "$$SET $$1 $$(id) é$$"),
         ("${UNSET:-a:$2y$05$abcDEF/x} ${UNSET-$apr1$A.$B}", "a:$$2y$$05$$abcDEF/x $$apr1$$A.$$B"),
         ("${UNSET:-a$SET}${UNSET:-$UNSET}", "aset"),
+        ("${UNSET:-$unset}${UNSET:-shop$UNSET}", "shop"),
         ("$FILE", "set in file"),
     ] {
         let files = [

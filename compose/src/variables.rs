@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use weft_docker_types::values::PASSWORD_HASHES as HASHES;
+
 use crate::{
     budget::Budget,
     node::{Diagnostic, Node, Result, Value},
@@ -35,6 +37,8 @@ impl Interpolator<'_> {
         if depth > NESTING_MAX {
             return Err(node.diagnostic(format!("more than {NESTING_MAX} nested variables")));
         }
+        // In a default, a hash such as `$2y$05$abc` is text, and no second choice as in `${A:-$B}`.
+        let is_hash = HASHES.iter().any(|scheme| text.contains(scheme));
         let mut result = String::new();
         while let Some((before, rest)) = text.split_once('$') {
             result += before;
@@ -47,7 +51,7 @@ impl Interpolator<'_> {
                 && !name.is_empty()
             {
                 let is_unset = look_up(self.variables, name).is_none();
-                if is_unset && depth > 0 && is_text(&result, name) {
+                if is_unset && depth > 0 && is_hash {
                     result.extend(["$", name]);
                 } else if is_unset && self.may_be_password(node, before, name) {
                     let message = "the text after a `$` names a variable that is not set";
@@ -100,14 +104,6 @@ impl Interpolator<'_> {
             }
         }
     }
-}
-
-/// Returns whether `$name` in a default is text, as in the hash `$2y$05$abc`, and no second choice
-/// as in `${A:-$B}`.
-fn is_text(before: &str, name: &str) -> bool {
-    name.contains(char::is_lowercase)
-        || before.contains('$')
-        || before.ends_with(char::is_alphanumeric)
 }
 
 /// Returns the value in the first set that has the name.

@@ -227,6 +227,16 @@ impl Manager {
         Self { actor, ..self.clone() }
     }
 
+    /// Adds warnings about access to the answer of this call, after its decision.
+    pub(crate) fn warn(&self, texts: impl IntoIterator<Item = String>) {
+        let Some(actor) = &self.actor else { return };
+        for text in texts {
+            let mut change = actor.access.load_full().unwrap_or_default();
+            Arc::make_mut(&mut change).notices.push(text);
+            actor.access.store(Some(change));
+        }
+    }
+
     /// Returns what the decision of this call has opened.
     pub(crate) fn openings(&self) -> Vec<String> {
         let change = self.actor.as_ref().and_then(|actor| actor.access.load_full());

@@ -19,9 +19,6 @@ pub enum Guard {
 }
 
 impl Guard {
-    pub const ALL: [Self; 6] =
-        [Self::Accept, Self::Egress, Self::Policy, Self::Confinement, Self::Allow, Self::Password];
-
     /// Returns whether the nodes that serve routes enforce it, and not those with the tasks.
     pub fn is_at_edge(self) -> bool {
         matches!(self, Self::Allow | Self::Password)
@@ -63,7 +60,7 @@ pub fn keep_restrictions(earlier: &mut ServiceSpec, present: &ServiceSpec) {
     keep_route_restrictions(earlier, present);
 }
 
-pub use routes::keep as keep_route_restrictions;
+pub use routes::{doubtful_logins, keep as keep_route_restrictions};
 pub use rules::{unmatched_rules, wider};
 
 /// Joins the first few of many values.

@@ -21,6 +21,12 @@ pub const ARCHIVE_ROOT: &str = "content";
 /// Maximum length of a name, as in Docker.
 const NAME_MAX: usize = 64;
 
+/// The beginnings of hashes in the format of crypt(3), and of its relatives.
+pub const PASSWORD_HASHES: [&str; 12] = [
+    "$1$", "$2a$", "$2b$", "$2y$", "$5$", "$6$", "$7$", "$y$", "$apr1$", "$argon2", "$pbkdf2",
+    "$scrypt$",
+];
+
 /// Content of a secret. Clones share it, and its `Debug` output does not reveal it.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SecretData(Arc<ByteBuf>);
@@ -47,6 +53,31 @@ impl SecretData {
             Some(_) => Ok(line.to_owned()),
         });
         logins.collect()
+    }
+
+    /// Says what in the logins was probably not meant as a part of a name or password.
+    pub fn doubtful_login(&self) -> Option<String> {
+        let text = self.text();
+        text.lines().zip(1..).filter(|(line, _)| !line.starts_with('#')).find_map(
+            |(line, number)| {
+                let (user, password) = line.split_once(':')?;
+                let is_quoted =
+                    |text: &str| text.starts_with(['"', '\'']) && text.ends_with(['"', '\'']);
+                let what = if user != user.trim() || password != password.trim() {
+                    "a space around the name or password, which visitors must type too"
+                } else if [line, user, password].into_iter().any(is_quoted) {
+                    "quotes, which visitors must type too"
+                } else if PASSWORD_HASHES
+                    .iter()
+                    .any(|scheme| password.replace("$$", "$").starts_with(scheme))
+                {
+                    "what looks like a hash, which counts as the password itself"
+                } else {
+                    return None;
+                };
+                Some(format!("line {number} has {what}"))
+            },
+        )
     }
 
     pub fn bytes(&self) -> &[u8] {

@@ -48,7 +48,7 @@ pub struct RouteCreateArgs {
     #[arg(long, value_name = "CIDR", value_delimiter = ',')]
     pub allow: Vec<String>,
     /// Secret with lines of USER:PASSWORD, one of which clients must send
-    #[arg(long, value_name = "SECRET")]
+    #[arg(long, value_name = "SECRET", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub basic_auth: Option<String>,
     /// Replace the route if it exists
     #[arg(long)]

@@ -29,7 +29,7 @@ use crate::{
 
 use managers::Known;
 pub use selected::Selected;
-pub use user::{renew, with_key};
+pub use user::{renew, use_proxy, with_key};
 
 const COLUMNS: Columns = Columns {
     shown: &[("Name", "NAME"), ("Description", "DESCRIPTION"), ("Endpoint", "ENDPOINT")],

@@ -70,7 +70,14 @@ pub(super) async fn backup(
     };
     print_notices(&summary.notices, context)?;
     if let Some((file, path)) = file.zip(path) {
-        if summary.files == 0 && !args.allow_empty && !file::holds_nothing(path) {
+        let loses_files = summary.files == 0 && !args.allow_empty && !file::holds_nothing(path);
+        if loses_files && file::is_backup_of(path, name) {
+            let kept = file::keep(path).map_err(|error| CliError::io(path.display(), error))?;
+            warn(
+                &format!("the volume is empty; its former backup is kept in {}", kept.display()),
+                context,
+            )?;
+        } else if loses_files {
             let why =
                 format!("the volume is empty, and would replace the data in {}", path.display());
             let hint = "look for the data with weft volume ls; write to another file, or add --allow-empty";

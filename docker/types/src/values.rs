@@ -1,6 +1,7 @@
 //! Parsers for single values. Errors say what is wrong with the value.
 
 pub mod mount;
+pub use weft_model::secret::PASSWORD_HASHES;
 pub mod named_port;
 pub mod port;
 mod quantity;

@@ -3,13 +3,16 @@
 use std::{fmt, io, sync::Arc};
 
 use arc_swap::ArcSwapOption;
-use hyper_util::{client::legacy::connect::proxy::Tunnel, rt::TokioIo};
 use serde::{Deserialize, Serialize};
-use tokio::net::TcpStream;
-use tonic::transport::Uri;
-use tower::{ServiceExt as _, service_fn};
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::TcpStream,
+};
 
 use super::{HostPort, connect_any};
+
+/// Maximum length of the proxy's status line and headers.
+const HEAD_MAX: usize = 8 << 10;
 
 static CURRENT: ArcSwapOption<Proxy> = ArcSwapOption::const_empty();
 
@@ -32,20 +35,38 @@ impl Proxy {
     }
 
     pub(super) async fn connect(&self, to: &HostPort) -> io::Result<TcpStream> {
-        let failed = |error: &dyn std::error::Error| {
-            io::Error::other(format!("proxy {}: {}", self.address, error.source().unwrap_or(error)))
-        };
-        let address: HostPort = self.address.parse().map_err(|it| failed(&it))?;
-        let connector = service_fn(move |_| {
-            let address = address.clone();
-            async move { connect_any(&address).await.map(TokioIo::new) }
-        });
-        let mut tunnel = Tunnel::new(Uri::default(), connector);
+        self.tunnel(to)
+            .await
+            .map_err(|error| io::Error::other(format!("proxy {}: {error}", self.address)))
+    }
+
+    /// The tunnel of hyper-util would drop the status of a refusal.
+    async fn tunnel(&self, to: &HostPort) -> io::Result<TcpStream> {
+        let mut request = format!("CONNECT {to} HTTP/1.1\r\nHost: {to}\r\n");
         if !self.authorization.is_empty() {
-            tunnel = tunnel.with_auth(self.authorization.parse().map_err(io::Error::other)?);
+            request += &format!(
+                "Proxy-Authorization: {}\r\n",
+                self.authorization.replace(char::is_control, "")
+            );
         }
-        let target = format!("https://{to}").parse().map_err(io::Error::other)?;
-        tunnel.oneshot(target).await.map(TokioIo::into_inner).map_err(|it| failed(&it))
+        let mut stream = connect_any(&self.address.parse().map_err(io::Error::other)?).await?;
+        stream.write_all(format!("{request}\r\n").as_bytes()).await?;
+        let mut head = Vec::new();
+        while !head.ends_with(b"\r\n\r\n") && head.len() < HEAD_MAX {
+            head.push(stream.read_u8().await?);
+        }
+        let head = String::from_utf8_lossy(&head);
+        let (_, status) =
+            head.lines().next().and_then(|line| line.split_once(' ')).unwrap_or_default();
+        let advice = match status.split(' ').next() {
+            Some("200") => return Ok(stream),
+            Some("407") => "; proxy authorization required",
+            Some("403") => {
+                "; if it allows only port 443, set extra-port = 443 on the managers and use that"
+            }
+            _ => "",
+        };
+        Err(io::Error::other(format!("it answers {status:.80}{advice}")))
     }
 }
 

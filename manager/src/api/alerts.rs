@@ -82,7 +82,7 @@ impl AlertService for Api {
                 invalid(&Invalid::new(
                     Field::AlertUrl,
                     "",
-                    "expected https://HOST/PATH or http://HOST/PATH",
+                    "expected https://HOST/PATH or http://HOST/PATH, with no port or one from 1 to 65535",
                 ))
             })?;
             let (name, created, key) =

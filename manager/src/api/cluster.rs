@@ -72,6 +72,12 @@ pub async fn update(
         Ok(Command::UpdateCluster { expect, spec })
     };
     let (_, state) = manager.decide(named(&request)?, choice).await?;
+    manager.warn(weft_proto::convert::route::widened(
+        request.trusted_proxies.iter().chain(&request.proxy_protocol),
+    ));
+    if request.trusted_proxies.iter().any(|text| !text.is_empty()) {
+        manager.warn(["a trusted proxy must write X-Forwarded-For itself; if it passes TCP, visitors can claim any address: use --proxy-protocol instead".to_owned()]);
+    }
     Ok(UpdateClusterResponse { cluster: Some(to_wire(&*cluster(&state)?)) })
 }
 

@@ -41,6 +41,7 @@ impl RouteService for Api {
         };
         let (terms, firewalls) =
             manager.decide_all(named(&request)?, choice).await?.unwrap_or_default();
+        manager.warn(route::widened(&spec.allow));
         let state = manager.view();
         let (owner, route) = find(&state, &spec.name)?;
         let mut service = services::changed(&manager, &state, &owner.id.to_string())?;

@@ -51,6 +51,8 @@ impl StackService for Api {
             };
             with_allocations(&manager, networks, deploy).await?
         };
+        let routes = request.services.iter().flat_map(|spec| &spec.routes);
+        manager.warn(weft_proto::convert::route::widened(routes.flat_map(|route| &route.allow)));
         let (state, mut changes) = answer.unwrap_or_default();
         if request.plan {
             obstacles::add(state.without_grant(), &mut changes);

@@ -58,6 +58,7 @@ impl UserService for Api {
             Ok(Command::PutUser { user: Arc::new(user) })
         };
         let (name, state) = manager.decide(named(&request)?, choice).await?;
+        manager.warn(too_little_memory(grant.as_deref()));
         with_token(&state, &name).map(Response::new)
     }
 
@@ -115,6 +116,7 @@ impl UserService for Api {
             })
         };
         self.manager()?.decide(named(&request)?, choice).await?;
+        self.manager()?.warn(too_little_memory(grant.as_deref()));
         Ok(Response::new(v1::UpdateUserResponse {}))
     }
 
@@ -256,6 +258,11 @@ fn with_token(state: &State, name: &str) -> Result<v1::AddUserResponse, Status> 
     }
     let token = weft_identity::UserToken { proof: proof(state, &user.id)?, managers }.to_string();
     Ok(v1::AddUserResponse { user: Some(team::user(state, user, state.now())), token, notices })
+}
+
+fn too_little_memory(grant: Option<&weft_model::team::Grant>) -> Option<String> {
+    let bytes = Some(grant?.max_memory).filter(|bytes| *bytes < 6 << 20)?;
+    Some(format!("no task can start with {bytes} bytes; give --max-memory a unit, as in 512m"))
 }
 
 fn check_user_name(name: &str) -> Result<(), Invalid> {

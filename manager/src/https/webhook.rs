@@ -35,7 +35,24 @@ pub(crate) fn url(bytes: &[u8]) -> Option<Uri> {
     Uri::try_from(bytes).ok().filter(|it| {
         matches!(it.scheme_str(), Some("http" | "https"))
             && it.host().is_some_and(|it| !it.is_empty())
+            && has_valid_port(it)
     })
+}
+
+/// The client would take the default in place of a port that it cannot read.
+fn has_valid_port(url: &Uri) -> bool {
+    let authority = url.authority().map_or("", |authority| authority.as_str());
+    let port = authority.rsplit(['@', ']']).next().and_then(|rest| rest.split_once(':'));
+    port.is_none_or(|(_, port)| port.is_empty() || port.parse::<std::num::NonZeroU16>().is_ok())
+}
+
+/// The output of a task must not mention a channel or make a link. Mattermost ignores `mrkdwn`, so
+/// the text is sent as code.
+fn for_chat(cluster: &str, text: &str) -> String {
+    let text =
+        text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('`', "'");
+    let text = format!("Weft cluster {cluster:.12}\n```\n{text}```");
+    json!({ "text": text }).to_string()
 }
 
 fn text(entries: &[Entry]) -> String {
@@ -58,9 +75,11 @@ pub(crate) async fn send(
 ) -> Result<(), String> {
     let (url, text) = (url(receiver.url.bytes()).ok_or("the URL is invalid")?, text(entries));
     let (kind, body) = match receiver.format {
-        AlertFormat::Json => ("application/json", json!({ "cluster": cluster, "text": text, "alerts": entries }).to_string()),
-        // The output of a task must not mention a channel or make a link.
-        AlertFormat::Slack => ("application/json", json!({ "text": text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;"), "mrkdwn": false }).to_string()),
+        AlertFormat::Json => (
+            "application/json",
+            json!({ "cluster": cluster, "text": text, "alerts": entries }).to_string(),
+        ),
+        AlertFormat::Slack => ("application/json", for_chat(cluster, &text)),
         AlertFormat::Text | AlertFormat::Heartbeat => ("text/plain; charset=utf-8", text),
     };
     let mut request = if receiver.format == AlertFormat::Heartbeat {
@@ -102,5 +121,31 @@ pub(crate) async fn send(
         Ok(Ok(answer)) => Err(format!("the receiver answers {}", answer.status())),
         Ok(Err(error)) => Err(chain(&error)),
         Err(_) => Err(format!("no answer within {TIMEOUT:?}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_port_is_valid_or_absent() {
+        for (place, is_valid) in [
+            ("a:b@h", true),
+            ("[::1]", true),
+            ("[::1]:80", true),
+            ("h:90000", false),
+            ("h:9000x", false),
+        ] {
+            assert_eq!(url(format!("http://{place}/").as_bytes()).is_some(), is_valid, "{place}");
+        }
+    }
+
+    #[test]
+    fn output_cannot_leave_its_block_of_code() {
+        assert_eq!(
+            for_chat("c1", "``` @all <!here>\n"),
+            r#"{"text":"Weft cluster c1\n```\n''' @all &lt;!here&gt;\n```"}"#
+        );
     }
 }

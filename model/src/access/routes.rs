@@ -135,6 +135,22 @@ pub(super) fn openings(before: &State, after: &State) -> Vec<Opening> {
     all
 }
 
+/// Returns warnings about the passwords that routes get in `after`.
+pub fn doubtful_logins(before: &State, after: &State) -> Vec<String> {
+    let [old, new] = [before, after].map(|state| {
+        BTreeSet::from_iter(
+            state.routes().map(|(_, route)| &route.basic_auth).filter(|name| !name.is_empty()),
+        )
+    });
+    let warning = |name: &String| {
+        let secret = after
+            .route_secret(name)
+            .filter(|secret| !old.contains(name) || before.route_secret(name) != Some(secret))?;
+        Some(format!("secret {name}: {}", secret.data.doubtful_login()?))
+    };
+    new.into_iter().filter_map(warning).collect()
+}
+
 /// Gives the routes of an earlier spec the restrictions that they have in the `present` one.
 pub fn keep(earlier: &mut ServiceSpec, present: &ServiceSpec) {
     let former = earlier.routes.clone();

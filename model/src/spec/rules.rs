@@ -212,7 +212,8 @@ impl Rule {
     }
 }
 
-fn prefix(text: &str) -> Option<IpNet> {
+/// Reads an address or CIDR.
+pub fn prefix(text: &str) -> Option<IpNet> {
     text.parse().ok().or_else(|| text.parse::<IpAddr>().ok().map(IpNet::from))
 }
 

@@ -1,9 +1,9 @@
 //! Routes of services.
 
-use std::{net::IpAddr, ops::AddAssign};
+use std::ops::AddAssign;
 
 use ipnet::IpNet;
-use weft_model::spec::{Field, Invalid, PREFIXES_MAX, Route, RouteTls};
+use weft_model::spec::{Field, Invalid, PREFIXES_MAX, Route, RouteTls, rules::prefix};
 
 use crate::v1;
 
@@ -54,14 +54,23 @@ fn spec_of(wire: &v1::RouteSpec) -> Result<Route, Invalid> {
     Ok(Route { host, path, port, tls, redirect, allow, basic_auth: basic_auth.clone() })
 }
 
+/// Returns a warning for each CIDR that has bits beyond its length, as after a slip in that length.
+pub fn widened<'a>(texts: impl IntoIterator<Item = &'a String>) -> Vec<String> {
+    let nets =
+        texts.into_iter().filter_map(|text| prefix(text.trim())).filter(|net| *net != net.trunc());
+    nets.map(|net| {
+        format!("{net} means all of {}; for one address, write {}", net.trunc(), net.addr())
+    })
+    .collect()
+}
+
 /// Parses addresses and CIDRs.
 pub(super) fn prefixes(field: Field, texts: &[String]) -> Result<Vec<IpNet>, Invalid> {
     if let Some(text) = texts.get(PREFIXES_MAX) {
         return Err(Invalid::new(field, text, format!("at most {PREFIXES_MAX} networks")));
     }
     let parse = |text: &str| {
-        let net = text.parse::<IpNet>().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
-        net.map(|net| net.trunc()).map_err(|_| {
+        prefix(text).map(|net| net.trunc()).ok_or_else(|| {
             Invalid::new(field.clone(), text, "is no address or CIDR")
                 .hint("write it like 192.0.2.0/24")
         })

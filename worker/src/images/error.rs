@@ -34,7 +34,9 @@ pub enum Error {
     Registry(Arc<registry::Error>),
     #[error("{refusal}. The credentials of this node cannot be read: {cause}")]
     Credentials { refusal: Arc<pull::Error>, cause: Arc<AuthError> },
-    #[error("image {0} is in no registry and on no reachable node; load it again: weft load")]
+    #[error(
+        "image {0} is in no registry and on no reachable node; deploy with --build, or load it again: weft load"
+    )]
     NoSource(String),
     #[error("image {image} is needed by {} or its rollback, and no other copy can take its place",
         .service.as_ref().map_or("a service".to_owned(), |name| format!("service {name}")))]

@@ -26,6 +26,15 @@ fn parse(what: &str, text: &str) -> Result<UserToken> {
     })
 }
 
+/// Lets connections that do not succeed directly take the proxy that the environment has for a URI.
+pub fn use_proxy(uri: &str) {
+    if let Some((address, authorization)) =
+        uri.strip_prefix("tcp://").and_then(weft_image::registry::tunnel_for)
+    {
+        weft_identity::Proxy::set(Some(weft_identity::Proxy { address, authorization }));
+    }
+}
+
 fn directory(context: &str) -> Result<PathBuf> {
     Ok(required_file()?.with_file_name("users").join(context))
 }
@@ -43,6 +52,7 @@ fn save(identity: &Identity, roots: &Path, own: &Path) -> Result {
 pub(super) async fn join(context: &str, token: &str) -> Result<(Endpoint, Known)> {
     let (token, dir) = (parse("context join", token)?, directory(context)?);
     fs::create_dir_all(&dir).map_err(|error| CliError::io(dir.display(), error))?;
+    token.managers.iter().for_each(|address| use_proxy(&format!("tcp://{address}")));
     let (host, identity) = login::with_token("context join", &token, false).await?;
     let (roots, own) = (dir.join("ca.pem"), dir.join("user.pem"));
     save(&identity, &roots, &own)?;
@@ -102,6 +112,7 @@ pub async fn with_key(
                 .to_owned(),
         ];
     }
+    token.managers.iter().for_each(|address| use_proxy(&format!("tcp://{address}")));
     let (host, identity) = login::with_token(KEY, &token, true).await?;
     // The first manager is the host of a key: another has other containers and volumes.
     let first = format!("tcp://{}", token.managers[0]);

@@ -45,6 +45,7 @@ pub(super) async fn source(
         return Ok(client.clone());
     }
     match Copies::of(client, what, name).await {
+        Ok(copies) if copies.is_own_in_use().await => Ok(copies.here().client),
         Ok(copies) => Ok(copies.holder().await?.client),
         Err(error) => {
             local(client, name).await.ok_or(error)?;
@@ -84,6 +85,13 @@ impl<'a> Copies<'a> {
     /// Returns whether the volume is bound to a node that is down or removed.
     pub(super) fn is_lost(&self) -> bool {
         self.found.binding.as_ref().is_some_and(|it| matches!(&*it.node_state, "down" | "removed"))
+    }
+
+    /// Returns whether each node has a volume of its own, as for a global service, and this one uses its.
+    async fn is_own_in_use(&self) -> bool {
+        self.found.binding.is_none()
+            && !self.client.stands_in()
+            && local(self.client, self.name).await.is_some_and(|volume| !volume.used_by.is_empty())
     }
 
     /// Returns the node on which the volume is to be restored.

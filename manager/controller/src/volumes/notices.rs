@@ -266,8 +266,8 @@ pub fn of_node(state: &State, node: &Node) -> Vec<String> {
 pub fn of_removed_node(state: &State, node: NodeId) -> Vec<String> {
     let lost = |volume: String| {
         format!(
-            "the node had the data of volume {volume}, whose tasks stay pending; to start them \
-             without it: weft volume forget {volume}"
+            "the node had the data of volume {volume}, whose tasks stay pending; restore it with \
+             weft volume restore {volume} FILE, or start them without it: weft volume forget {volume}"
         )
     };
     state.volumes_kept_by(node).into_iter().map(lost).collect()

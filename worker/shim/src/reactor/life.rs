@@ -27,7 +27,10 @@ impl Shim {
         if ended && starting.released {
             self.start_done();
         } else if ended {
-            self.start_failed(NOT_STARTED, "the helper exited without starting the container");
+            self.start_failed(
+                NOT_STARTED,
+                "the helper exited without starting the container; its memory limit may be too low",
+            );
         } else {
             self.release_if_ready();
         }
