@@ -72,7 +72,12 @@ impl<'a> AssignmentIndex<'a> {
                 .iter()
                 .for_each(|it| protected.entry(*it).or_default().extend(&allowed));
         }
-        let has_rules = |id| self.endpoints.get(id).is_some_and(|it| it.rules.is_some());
+        let has_rules = |id| {
+            self.endpoints.get(id).is_some_and(|member| {
+                member.rules.is_some()
+                    || member.addresses.iter().any(|address| plane.protected.contains_key(address))
+            })
+        };
         let tasks = self.tasks.values().filter(|task| task.attachments.iter().any(has_rules));
         plane.ruled = tasks.map(|task| key_of(Holder::Task(task.id))).collect();
     }
