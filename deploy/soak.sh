@@ -8,7 +8,7 @@ cd "$(dirname "$0")/.."
 
 # A part has the tests that its filter selects, and no earlier one.
 parts=(
-  'upgrades test(/^(upgrade|promise|cluster_upgrade)::/)'
+  'upgrades test(/^(upgrade|promise|cluster_upgrade|guards)::/)'
   'seeds binary(simulation)'
   'operator binary(storm) & test(/^operator::/)'
   'moves binary(storm) & test(/^moves::/)'

@@ -54,10 +54,14 @@ impl State {
             .previous
             .as_ref()
             .filter(|previous| service.is_paused() && !previous.makes_same_tasks(&service.spec));
-        for (_, text) in paused
-            .into_iter()
-            .flat_map(|previous| crate::access::wider(&service.spec.rules, &previous.rules))
-        {
+        let lacking = paused.into_iter().flat_map(|previous| {
+            let is_free = service.spec.container.is_confined() && !previous.container.is_confined();
+            let of_rules = crate::access::wider(&service.spec.rules, &previous.rules)
+                .into_iter()
+                .map(|(_, text)| text);
+            of_rules.chain(is_free.then(|| "may exceed the limits of users".to_owned()))
+        });
+        for text in lacking {
             let old = self
                 .tasks_of(service.id)
                 .filter(|task| task.is_live() && task.spec_version != service.spec_version);

@@ -5,8 +5,30 @@ use std::fs;
 use regex::Regex;
 use weft_tests::{Lab, Laptop, TIMEOUT, eventually};
 
-/// Runs the commands below a heading, and compares their output with the page. `...` is any text.
-pub fn follow(laptop: &Laptop, page: &str, heading: &str) {
+mod roles;
+
+/// The guides whose first task is run.
+const MOST_USED: [&str; 11] = [
+    "containers",
+    "services",
+    "publishing",
+    "secrets",
+    "volumes",
+    "nodes",
+    "images",
+    "stacks",
+    "networks",
+    "virtual-machines",
+    "autolock",
+];
+
+fn page_of(guide: &str) -> String {
+    fs::read_to_string(format!("{}/../docs/guides/{guide}.md", env!("CARGO_MANIFEST_DIR")))
+        .expect("the guide exists")
+}
+
+/// Returns the commands below a heading, each with its output.
+fn steps<'a>(page: &'a str, heading: &str) -> Vec<(&'a str, &'a str)> {
     let section = page
         .split_once(heading)
         .expect("the page has the heading")
@@ -18,8 +40,12 @@ pub fn follow(laptop: &Laptop, page: &str, heading: &str) {
         section.split("```console").skip(1).map(|it| it.split("```").next().expect("a block"));
     let steps = Vec::from_iter(blocks.flat_map(|it| it.split("\n$ ").skip(1)));
     assert!(!steps.is_empty());
-    for step in steps {
-        let (command, shown) = step.split_once('\n').unwrap_or((step, ""));
+    steps.into_iter().map(|step| step.split_once('\n').unwrap_or((step, ""))).collect()
+}
+
+/// Runs the commands below a heading, and compares their output with the page. `...` is any text.
+pub fn follow(laptop: &Laptop, page: &str, heading: &str) {
+    for (command, shown) in steps(page, heading) {
         let squeezed = |text: &str| String::from_iter(text.split_whitespace());
         let pattern =
             Regex::new(&format!("^{}$", regex::escape(&squeezed(shown)).replace(r"\.\.\.", ".*")))
@@ -59,22 +85,8 @@ fn first_task_of_the_most_used_guides_prints_what_they_show() {
     laptop
         .sh(r#"printf '#!/bin/sh\nexec ssh root@n1 curl "$@"' >bin/curl; chmod +x bin/curl"#)
         .ok();
-    for guide in [
-        "containers",
-        "services",
-        "publishing",
-        "secrets",
-        "volumes",
-        "nodes",
-        "images",
-        "stacks",
-        "networks",
-        "virtual-machines",
-        "autolock",
-    ] {
-        let page =
-            fs::read_to_string(format!("{}/../docs/guides/{guide}.md", env!("CARGO_MANIFEST_DIR")))
-                .unwrap();
+    for guide in MOST_USED {
+        let page = page_of(guide);
         if guide == "stacks" {
             let file = page
                 .split("```")

@@ -31,6 +31,7 @@ mod faults;
 mod firewalls;
 mod former_managers;
 mod grpc;
+mod guards;
 mod guests;
 mod guides;
 mod health;

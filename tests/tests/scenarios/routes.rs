@@ -1,5 +1,6 @@
 //! Routes to nginx, with certificates from the lab's own authority.
 
+mod balancers;
 mod certificates;
 mod grpc;
 mod load;

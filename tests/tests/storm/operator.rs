@@ -9,6 +9,7 @@
 mod coverage;
 mod draw;
 mod faults;
+mod keys;
 mod paths;
 mod play;
 mod records;
@@ -39,6 +40,7 @@ enum Verdict {
     NodeStaysAway,
     ServiceStaysDown,
     FalseHealth,
+    FormerKeyWorks,
     FalseSuccess,
     /// A daemon, the command line or the lab has panicked.
     Panic,

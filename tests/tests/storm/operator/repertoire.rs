@@ -84,7 +84,7 @@ const STACKS: Lines = &[
     (1, "$compose {restart|exec $wait web true|run --entrypoint true web}"),
     (
         2,
-        "edit {release $part stop-first|rename $part}; $deploy; weft stack rollback $wait shop {||1}",
+        "edit {release $part stop-first|rename $part}; $deploy; weft stack rollback $wait shop {|--keep-restrictions|1}",
     ),
 ];
 
@@ -152,7 +152,7 @@ const CLUSTER: Lines = &[
     (1, "weft cluster restore cluster.backup"),
     (
         1,
-        "weft user add dev --deploy shop {|--key}{|; weft user update dev --exec shop|; weft user rm dev}",
+        "weft user add dev --deploy shop {|--key}{|; weft user update dev --exec shop; weft user renew dev|; weft user rm dev}",
     ),
     (
         1,
@@ -241,7 +241,7 @@ pub const EXCUSED: &[(&str, &str)] = &[
         "* ls, * inspect, * ps, * logs, * stats, * top, * events, * info, * diff, * export, * history, \
          * port, * save, * wait, completion, compose config, container attach, doctor, images, man, node links, \
          port-forward, stack config, stack services, system df, system dial-stdio, trace, ui, version, \
-         volume moves, capture, flows, policy learn, schema, audit",
+         volume moves, capture, flows, policy learn, schema, audit, cluster credentials",
     ),
     ("it changes only files of the client", "context, login, logout"),
     ("the lab runs it at each start of a host", "daemon"),

@@ -39,10 +39,15 @@ impl World {
         let (start, mut repaired) = (Instant::now(), Instant::now());
         loop {
             let is_late = start.elapsed() > patience;
-            let outcome = self.works().and_then(|manager| self.try_archives(manager));
+            let outcome = self.works().and_then(|manager| {
+                self.try_archives(manager).and_then(|()| self.judge_keys(manager))
+            });
             self.witness.judge()?;
             let Err(failure) = outcome else { break };
-            if is_late || failure.verdict == Verdict::BadBackup && self.archives.is_empty() {
+            if is_late
+                || failure.verdict == Verdict::FormerKeyWorks
+                || failure.verdict == Verdict::BadBackup && self.archives.is_empty()
+            {
                 return self.judge_top().and(Err(failure));
             }
             if repaired.elapsed() > REPAIR_AFTER {

@@ -33,6 +33,8 @@ pub struct World {
     pub harms: BTreeSet<(usize, Harm)>,
     /// No fault has happened since the cluster last settled.
     pub is_calm: bool,
+    /// The keys that one user has had, the newest last.
+    pub user_keys: Vec<String>,
     /// The commands that are running.
     pub typed: Vec<Typed>,
     /// The archives that are yet to be tried, with their volumes and the records that they must have.
@@ -74,6 +76,7 @@ impl World {
             lab,
             harms: BTreeSet::new(),
             is_calm: true,
+            user_keys: Vec::new(),
             typed: Vec::new(),
             archives: BTreeMap::new(),
             backed_up_on: None,

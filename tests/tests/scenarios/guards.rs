@@ -1,0 +1,197 @@
+//! Each guard against each event. A forbidden connection judges each cell, beside an allowed one.
+
+mod site;
+
+use std::process::Stdio;
+
+use site::{File, Setting, Site};
+use weft_model::access::Guard;
+use weft_tests::{TIMEOUT, eventually, weft_binary};
+
+use crate::upgrade::program;
+
+const OPENS: &str = "opens access";
+const LACKS: &str = "not in force";
+
+/// Begins and ends with a cluster that works.
+type Event = fn(&Site);
+
+const EVENTS: [(&str, Event); 9] = [
+    ("empty value", empty_value),
+    ("removal", removal),
+    ("rollback", rollback),
+    ("rename", rename),
+    ("paused release", paused_release),
+    ("one-off task", one_off_task),
+    ("stopped daemon", stopped_daemon),
+    ("rotation", rotation),
+    ("restore", restore),
+];
+
+/// Makes the tests of each guard. It does not compile if one is left out.
+macro_rules! table {
+    ($($module:ident: $guard:ident,)*) => {
+        const _: fn(Guard) = |guard| match guard { $(Guard::$guard => ()),* };
+        $(mod $module {
+            #[test]
+            fn holds_or_the_user_is_told() {
+                super::play(super::Guard::$guard);
+            }
+
+            #[test]
+            #[ignore = "soak: builds the old releases"]
+            fn holds_with_older_nodes_and_clients() {
+                super::play_with_older(super::Guard::$guard);
+            }
+        })*
+    };
+}
+
+table! {
+    accept: Accept,
+    egress: Egress,
+    policy: Policy,
+    confinement: Confinement,
+    allow: Allow,
+    password: Password,
+}
+
+fn play(guard: Guard) {
+    let site = Site::new(guard, &weft_binary());
+    for (name, event) in EVENTS {
+        println!("{guard:?} against: {name}");
+        site.open();
+        event(&site);
+    }
+}
+
+fn play_with_older(guard: Guard) {
+    for release in ["0.3.0", "0.4.0"] {
+        println!("{guard:?} against: a node of {release}");
+        let site = Site::new(guard, &program(release));
+        site.open();
+        let closing = site.set(File::CLOSED, "");
+        match closing.code {
+            0 => site.holds(),
+            _ => drop(closing.refused(1, &["n2 runs 0.3.0"])),
+        }
+
+        println!("{guard:?} against: a client of {release}");
+        let worker = site.lab.host(2);
+        worker.runs(&weft_binary());
+        worker.restart();
+        eventually("the node is upgraded", TIMEOUT, || site.set(File::CLOSED, "").text());
+        for name in ["subject", "renamed"] {
+            site.write(File { name, ..File::OPEN });
+            let deployed = site.run(&program(release), "stack deploy -q --prune -c stack.yml shop");
+            site.holds_unless(&deployed, OPENS);
+            site.close();
+        }
+    }
+}
+
+fn empty_value(site: &Site) {
+    site.close();
+    site.deploy(File { setting: Setting::Empty, ..File::CLOSED }, "");
+    site.holds();
+}
+
+fn removal(site: &Site) {
+    site.close();
+    let recorded = || site.admin("audit").ok().matches("access open").count();
+    let before = recorded();
+    if site.guard != Guard::Policy {
+        assert!(site.deploy(File::OPEN, "--plan").stderr.contains(OPENS));
+        site.holds();
+    }
+    let opened = site.set(File::OPEN, "");
+    assert!(opened.stderr.contains(OPENS), "{opened}");
+    eventually("the audit has it", TIMEOUT, || {
+        (recorded() > before).then_some(()).ok_or_else(String::new)
+    });
+}
+
+fn rollback(site: &Site) {
+    for command in ["stack rollback shop", "service rollback shop_subject"] {
+        let release = || {
+            site.open();
+            site.set(File { version: 2, ..File::CLOSED }, "").ok();
+        };
+        release();
+        site.admin(&format!("{command} --keep-restrictions")).ok();
+        site.holds();
+        release();
+        if site.guard != Guard::Policy {
+            let declined = site.at_terminal(command, "n");
+            assert!(declined.code == 1 && declined.stdout.contains(OPENS), "{declined}");
+            site.holds();
+        }
+        site.holds_unless(&site.admin(command), OPENS);
+    }
+}
+
+fn rename(site: &Site) {
+    site.close();
+    site.holds_unless(&site.deploy(File { name: "renamed", ..File::CLOSED }, ""), OPENS);
+}
+
+fn paused_release(site: &Site) {
+    site.deploy(File { version: 2, ..File::OPEN }, "--pause-after 1").ok();
+    site.set(File { version: 2, ..File::CLOSED }, "");
+    site.holds();
+
+    site.open();
+    let paused = site.set(File { version: 2, ..File::CLOSED }, "--pause-after 1");
+    site.holds_unless(&paused, LACKS);
+    assert_eq!(site.admin("top").stdout.contains(LACKS), paused.stderr.contains(LACKS));
+}
+
+fn one_off_task(site: &Site) {
+    // The limits of users come with the container.
+    if site.guard == Guard::Confinement {
+        site.close();
+    }
+    let manager = site.lab.host(1);
+    let argv = manager.weft_argv(&["service", "run", "shop_subject", "--", "httpd", "-f"]);
+    let mut command = manager.command(&Vec::from_iter(argv.iter().map(String::as_str)));
+    let mut console = command.stdin(Stdio::null()).spawn().expect("the program runs");
+    eventually("the command runs", TIMEOUT, || site.lab.host(2).cli("ps").has("shop_subject-run"));
+    site.close();
+    let job = site.admin("service ls -q -f name=shop_subject-run").ok();
+    site.admin(&format!("service rm {job}")).ok();
+    console.wait().expect("a child");
+}
+
+fn stopped_daemon(site: &Site) {
+    let worker = site.lab.host(2);
+    worker.stop();
+    // One guard waits for the node; the others take the same way.
+    let closed = site.set(File::CLOSED, if site.guard == Guard::Egress { "" } else { "--detach" });
+    if site.guard != Guard::Confinement {
+        assert!(closed.stderr.contains(LACKS) && !closed.stderr.contains("converged"), "{closed}");
+        assert!(site.admin("top").stdout.contains("may not be in force"));
+    }
+    worker.start();
+    eventually("the node catches up", TIMEOUT, || site.verdict());
+}
+
+fn rotation(site: &Site) {
+    site.close();
+    site.admin("cluster ca --rotate").ok();
+    site.holds();
+}
+
+fn restore(site: &Site) {
+    site.admin("cluster backup open.backup").ok();
+    site.close();
+    site.admin("cluster backup closed.backup").ok();
+    let restore = |file| {
+        site.admin("cluster leave --force").ok();
+        site.admin(&format!("cluster restore --advertise-addr 10.99.0.1 {file}"))
+    };
+    restore("closed.backup").ok();
+    site.lab.nodes_ready(2);
+    site.holds();
+    let restored = restore("open.backup");
+    assert!(restored.stderr.contains("opens what was closed since"), "{restored}");
+}
