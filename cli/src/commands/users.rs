@@ -18,14 +18,8 @@ use crate::{
 };
 
 const COLUMNS: Columns = Columns {
-    shown: &[
-        ("Name", "NAME"),
-        ("Rights", "RIGHTS"),
-        ("State", "STATE"),
-        ("Expires", "EXPIRES"),
-        ("Validity", "VALIDITY"),
-    ],
-    more: &[],
+    shown: &[("Name", "NAME"), ("Rights", "RIGHTS"), ("State", "STATE"), ("Expires", "EXPIRES")],
+    more: &[("Validity", "VALIDITY")],
     id: "Name",
 };
 
@@ -57,6 +51,15 @@ pub(super) async fn run(
         UserCommand::Ls(args) => {
             let filters = Filters::new(&args.filters, &["name"])?;
             let all = call!(client, "user ls", users.list(v1::ListUsersRequest {}))?.users;
+            for user in
+                all.iter().filter(|user| ["expired", "rotated"].contains(&user.validity.as_str()))
+            {
+                let text = format!(
+                    "{0} has no access ({1}): weft user renew {0}",
+                    user.name, user.validity
+                );
+                print_notices(&[text], context)?;
+            }
             let rows = all.into_iter().filter(|it| filters.prefix_of("name", &it.name)).map(row);
             list::print(COLUMNS, &Vec::from_iter(rows), style(&args), context.out)
         }
