@@ -4,26 +4,19 @@
 mod routes;
 mod rules;
 
-use crate::{State, spec::ServiceSpec, stack};
-
-/// The kinds of restrictions.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Guard {
-    Accept,
-    Egress,
-    Policy,
-    /// The limits of a service that a user has deployed.
-    Confinement,
-    Allow,
-    Password,
-}
-
-impl Guard {
-    /// Returns whether the nodes that serve routes enforce it, and not those with the tasks.
-    pub fn is_at_edge(self) -> bool {
-        matches!(self, Self::Allow | Self::Password)
-    }
-}
+pub use self::{
+    routes::{doubtful_logins, keep as keep_route_restrictions},
+    rules::unmatched_rules,
+};
+pub use crate::spec::guard::{Guard, wider};
+use crate::{
+    State,
+    spec::{
+        ServiceSpec,
+        guard::{self, some_of},
+    },
+    stack,
+};
 
 /// Something that was denied, and is allowed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -56,20 +49,6 @@ pub fn openings(before: &State, after: &State) -> Vec<Opening> {
 
 /// Gives an earlier spec the rules and route restrictions of the `present` one, where it allows more.
 pub fn keep_restrictions(earlier: &mut ServiceSpec, present: &ServiceSpec) {
-    rules::keep(&mut earlier.rules, &present.rules);
+    guard::keep(&mut earlier.rules, &present.rules);
     keep_route_restrictions(earlier, present);
-}
-
-pub use routes::{doubtful_logins, keep as keep_route_restrictions};
-pub use rules::{unmatched_rules, wider};
-
-/// Joins the first few of many values.
-fn some_of<T: ToString>(values: impl IntoIterator<Item = T>) -> Option<String> {
-    const SHOWN: usize = 5;
-    let mut texts = Vec::from_iter(values.into_iter().map(|value| value.to_string()));
-    if texts.len() > SHOWN {
-        let more = texts.split_off(SHOWN).len();
-        texts.push(format!("and {more} more"));
-    }
-    (!texts.is_empty()).then(|| texts.join(", "))
 }

@@ -1,4 +1,4 @@
-//! The behaviour of earlier releases that later ones contradict, and that `compatibility` brings back.
+//! The behaviour of 0.2.0 that later releases contradict, and that `compatibility = "0.2"` brings back.
 
 use crate::{State, schema::Level};
 
@@ -48,27 +48,7 @@ former! {
     Cluster NetworkNames "an overlay can take the name of another node's network",
 }
 
-/// The services that may write a volume which they do not share on purpose.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SecondWriters {
-    /// Before 0.4.0.
-    All,
-    /// In 0.4.0: all but those that differ only in their names.
-    Unlike,
-    None,
-}
-
 impl State {
-    /// A manager's setting overrides the origin of the cluster.
-    pub fn second_writers(&self) -> SecondWriters {
-        let asked = self.manager_nodes().filter_map(|node| node.description.compatibility).min();
-        match (asked, self.cluster().map_or(0, |cluster| cluster.founded)) {
-            (Some(..=2), _) => SecondWriters::All,
-            (Some(3), _) | (None, ..=3) => SecondWriters::Unlike,
-            _ => SecondWriters::None,
-        }
-    }
-
     /// Returns whether the cluster behaves as 0.2.0. A manager's setting overrides its origin.
     pub fn keeps(&self, former: Former) -> bool {
         let asked = self.manager_nodes().filter_map(|node| node.description.asks_for_0_2).max();

@@ -80,7 +80,7 @@ fn allowed(path: &str) -> &'static str {
         | ("weft.v1.AgentService", "Doctor") => "L",
         ("weft.v1.AgentService", "Links" | "Probe") | ("weft.v1.TrafficService", "Flows") => "LM",
         ("weft.v1.FlowService" | "weft.v1.AuditService", "List")
-        | ("weft.v1.UserService" | "weft.v1.AlertService", "List") => "LMCV",
+        | ("weft.v1.UserService" | "weft.v1.AlertService", "List" | "ListCredentials") => "LMCV",
         ("weft.v1.UserService", "Login") => "LMWCA",
         ("weft.v1.AuditService", "Read") => "M",
         ("weft.v1.RuntimeService", "Stats" | "History") | ("weft.v1.EventService", _) => "LMCV",
@@ -88,7 +88,7 @@ fn allowed(path: &str) -> &'static str {
         ("weft.v1.ClusterService", "Info" | "Inspect" | "ListClientCertificates")
         | ("weft.v1.NodeService", "List" | "Get" | "Links")
         | ("weft.v1.NetworkService" | "weft.v1.LocalNetworkService", "List" | "Get")
-        | ("weft.v1.PolicyService", "List")
+        | ("weft.v1.PolicyService", "List" | "Enforcement")
         | ("weft.v1.DeviceService", "List" | "Get")
         | ("weft.v1.RouteService", "List" | "Get" | "Logs")
         | ("weft.v1.StackService", "History")

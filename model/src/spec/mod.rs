@@ -6,6 +6,7 @@ pub(crate) mod constraint;
 mod container;
 mod cron;
 mod field;
+pub(crate) mod guard;
 mod health;
 mod image;
 mod log;

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use super::State;
 use crate::{
     Rejected,
-    compatibility::SecondWriters,
     spec::{Access, Mount, SHARED_LABEL, ServiceSpec, VolumeScope},
     stack,
     team::{GRANTED, OWNERS_LEVEL, Right},
@@ -67,7 +66,27 @@ fn are_alike(one: &ServiceSpec, other: &ServiceSpec) -> bool {
     first.is_some() && first == second
 }
 
+/// The services that may write a volume which they do not share on purpose.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum SecondWriters {
+    /// Before 0.4.0.
+    All,
+    /// In 0.4.0: all but those that differ only in their names.
+    Unlike,
+    None,
+}
+
 impl State {
+    /// A manager's setting `compatibility` overrides the origin of the cluster.
+    fn second_writers(&self) -> SecondWriters {
+        let asked = self.manager_nodes().filter_map(|node| node.description.compatibility).min();
+        match (asked, self.cluster().map_or(0, |cluster| cluster.founded)) {
+            (Some(..=2), _) => SecondWriters::All,
+            (Some(3), _) | (None, ..=3) => SecondWriters::Unlike,
+            _ => SecondWriters::None,
+        }
+    }
+
     /// Returns the stack for which a volume was created, as the nodes report it.
     pub fn volume_owner(&self, name: &str) -> Option<&str> {
         self.reported_owner(name).filter(|stack| !stack.is_empty())

@@ -56,7 +56,7 @@ impl State {
             .filter(|previous| service.is_paused() && !previous.makes_same_tasks(&service.spec));
         let lacking = paused.into_iter().flat_map(|previous| {
             let is_free = service.spec.container.is_confined() && !previous.container.is_confined();
-            let of_rules = crate::access::wider(&service.spec.rules, &previous.rules)
+            let of_rules = crate::spec::guard::wider(&service.spec.rules, &previous.rules)
                 .into_iter()
                 .map(|(_, text)| text);
             of_rules.chain(is_free.then(|| "may exceed the limits of users".to_owned()))
