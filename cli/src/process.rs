@@ -250,6 +250,21 @@ impl Way {
         scope: Scope,
         context: &mut Context<'_>,
     ) -> Result {
+        if let (Self::Key { .. }, Scope::Cluster) = (&self, scope) {
+            let cluster_of = async |client: Client| {
+                weft_client::once!(client, "WEFT_KEY", cluster.info(weft_proto::v1::InfoRequest {}))
+                    .map(|info| info.cluster_id)
+            };
+            let of_key = cluster_of(self.connect(connection, scope, context).await??).await?;
+            if of_key != cluster_of(Client::connect(connection).await?).await? {
+                let why = format!(
+                    "the command logs in with ssh, and {} is in another cluster",
+                    connection.host
+                );
+                return Err(CliError::refused("WEFT_KEY", why)
+                    .or_hint("unset it, and choose the cluster with --context"));
+            }
+        }
         let Self::Context(selected) = self else { return Ok(()) };
         match selected.connect(connection, scope, context.err).await {
             Ok(client) => client.host().clone_into(&mut connection.host),

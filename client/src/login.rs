@@ -21,6 +21,7 @@ pub async fn with_token(
     is_key: bool,
 ) -> Result<(String, Identity), Error> {
     let mut failure = Error::usage(what, "the token names no manager");
+    let mut refusal = None;
     for manager in &token.managers {
         let (uri, address) = (
             format!("tcp://{manager}"),
@@ -37,14 +38,19 @@ pub async fn with_token(
         )
         .await
         {
-            Ok(Ok(_)) => {
-                return Ok((uri, certify(&client, what, token.to_string(), is_key).await?));
-            }
+            Ok(Ok(_)) => match certify(&client, what, token.to_string(), is_key).await {
+                Ok(identity) => return Ok((uri, identity)),
+                // This manager may be cut off from the others.
+                Err(error) => {
+                    refusal = Some(error);
+                    continue;
+                }
+            },
             Ok(Err(status)) => client.refused(what, &status),
             Err(_) => Error::unreachable(&uri, "timed out"),
         };
     }
-    Err(failure)
+    Err(refusal.unwrap_or(failure))
 }
 
 /// Without a token, it renews the certificate with which `client` has connected.

@@ -37,6 +37,8 @@ const OPTIONS: [&str; 6] = [
 ];
 /// For a host that has others to take its place.
 const IMPATIENT: [&str; 2] = ["-oConnectTimeout=10", "-oServerAliveInterval=3"];
+/// For the daemon of such a host, which may hang. It leaves time to type a passphrase.
+const FIRST_ANSWER: Duration = Duration::from_secs(30);
 
 /// A destination of ssh: `[USER@]HOST[:PORT]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -160,10 +162,12 @@ pub(crate) async fn connect(uri: &str, address: &str, has_others: bool) -> Resul
     let mut ssh = login
         .command(&Vec::from_iter(login.sharing().await.into_iter().flatten().chain(impatient)));
     ssh.arg(command);
-    if has_others {
-        ssh.stderr(Stdio::piped());
+    if !has_others {
+        return through(uri, ssh).await;
     }
-    through(uri, ssh).await
+    ssh.stderr(Stdio::piped());
+    let answer = tokio::time::timeout(FIRST_ANSWER, through(uri, ssh)).await;
+    answer.unwrap_or_else(|_| Err(Error::unreachable(uri, "no answer through ssh")))
 }
 
 pub(crate) async fn through(uri: &str, ssh: Command) -> Result<Channel, Error> {

@@ -294,6 +294,18 @@ async fn client_cert(client: &Client, args: &ClientCertArgs, context: &mut Conte
         let hint = format!("weft cluster client-cert --revoke {name}, then upgrade the managers");
         return Err(CliError::refused("cluster client-cert", why).or_hint(hint));
     }
+    if let Some(other) =
+        std::fs::read_to_string(&ca).ok().filter(|other| *other != answer.root_certificate)
+    {
+        let kept = ca.with_extension("crt.old");
+        write_file(&kept, &other, 0o644)?;
+        let text = format!(
+            "{} had another root, now in {}; give each cluster its own --dir",
+            ca.display(),
+            kept.display()
+        );
+        super::notices::warn(&text, context)?;
+    }
     write_file(&secret, &key.pem(), 0o600)?;
     write_file(&cert, &answer.certificate, 0o644)?;
     write_file(&ca, &answer.root_certificate, 0o644)?;

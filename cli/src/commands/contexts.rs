@@ -139,11 +139,16 @@ pub async fn run(
             name
         }
         ContextCommand::Join { name, token } => {
+            let is_renewal = user::is_renewal(&name, &token).await;
+            if is_renewal {
+                saved.contexts.remove(&name);
+            }
             // The invitation works only once, so the name is checked first.
             saved.add(&name, Endpoint::default(), Known::default())?;
             let (endpoint, known) = user::join(&name, &token).await?;
             Saved::edit(|saved| {
                 saved.current = Some(name.clone());
+                saved.contexts.retain(|other, _| !is_renewal || *other != name);
                 saved.add(&name, endpoint, known)
             })?;
             name
@@ -238,17 +243,38 @@ fn lock(path: &Path) -> io::Result<fs::File> {
 /// Chooses the context for a cluster of these hosts: a new one, or one that leads to one of them.
 pub fn name_for(given: Option<&str>, servers: &[Server]) -> Result<String> {
     let saved = Saved::load_from(&required_file()?)?;
-    let is_theirs = |endpoint: &Endpoint| {
-        let login = Login::of_uri(&endpoint.host);
+    let is_theirs = |host: &str| {
+        let login = Login::of_uri(host);
         login.is_some_and(|login| servers.iter().any(|server| server.name() == login.name()))
     };
-    let mut names = saved.current.iter().chain(saved.contexts.keys());
-    let found = names.find(|name| saved.contexts.get(*name).is_some_and(is_theirs));
+    let cluster = servers.iter().find_map(Server::cluster);
+    let known = |name: &str| {
+        saved
+            .clusters
+            .get(name)
+            .cloned()
+            .or_else(|| Known::of_host(&saved.contexts.get(name)?.host))
+            .unwrap_or_default()
+    };
+    let is_of_cluster = |name: &str| Some(&*known(name).cluster) == cluster;
+    // A context whose cluster has other managers still leads there.
+    let is_free = |name: &str| known(name).hosts.iter().all(|host| is_theirs(host));
+    let names = saved.current.iter().chain(saved.contexts.keys());
+    let mut names = names
+        .filter(|name| saved.contexts.get(*name).is_some_and(|endpoint| is_theirs(&endpoint.host)));
+    let found =
+        names.clone().find(|name| is_of_cluster(name)).or_else(|| names.find(|name| is_free(name)));
     let first = servers[0].name().replace(['[', ']', ':'], "-");
     let name = given.or(found.map(String::as_str)).unwrap_or(first.trim_matches('-'));
     check_name(Field::ContextName, name).map_err(|why| CliError::usage("--name", why))?;
     match saved.get(name) {
-        Ok(other) if !is_theirs(&other) => {
+        Ok(other) if given.is_none() && found.is_none() && is_theirs(&other.host) => Err(
+            CliError::refused(what("context", name), "it belongs to a cluster with other managers")
+                .or_hint(format!(
+                    "choose another name with --name, or take it over with --name {name}"
+                )),
+        ),
+        Ok(other) if !is_theirs(&other.host) => {
             Err(CliError::refused(what("context", name), format!("it leads to {}", other.host))
                 .or_hint("choose another name with --name"))
         }
@@ -341,8 +367,12 @@ impl Saved {
         check_name(Field::ContextName, name)
             .map_err(|why| CliError::usage("context create", why))?;
         if self.get(name).is_ok() {
-            return Err(CliError::refused(what("context", name), "already exists")
-                .or_hint(format!("choose another name, or: weft context rm --force {name}")));
+            return Err(CliError::refused(what("context", name), "already exists").or_hint(
+                format!(
+                    "choose another name; or if you no longer need that one: \
+                     weft context rm --force {name}"
+                ),
+            ));
         }
         self.contexts.insert(name.to_owned(), endpoint);
         self.clusters.insert(name.to_owned(), known);

@@ -85,6 +85,19 @@ def test_fault_lasts_as_long_as_its_block(lab: weft.Lab) -> None:
     assert not lab.client.faults.List(fault_pb2.ListFaultsRequest()).faults
 
 
+def test_a_context_reaches_no_other_cluster(lab: weft.Lab, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    subprocess.run(["weft", "context", "create", "prod", "--endpoint", lab.nodes()[0]["Host"]], check=True)
+    subprocess.run(["weft", "--context", "prod", "node", "ls"], check=True)
+    with weft.connect(context="prod") as client:
+        cluster = client.cluster.Inspect(api_pb2.InspectClusterRequest()).cluster.id
+
+    file = tmp_path / "weft/contexts.json"
+    file.write_text(file.read_text().replace(cluster, "0" * len(cluster)))
+    with weft.connect(context="prod") as client, pytest.raises(errors.OtherCluster):
+        client.cluster.Inspect(api_pb2.InspectClusterRequest())
+
+
 def test_contexts_connect_by_socket_tls_and_ssh(lab: weft.Lab, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def name(client: weft.Client) -> str:
         with client:

@@ -168,6 +168,15 @@ fn worker_joins_and_serves_through_an_http_proxy() {
         "{refused}"
     );
     join(2, "a:b").ok();
+    let key = lab.host(1).cli("user add ci --key --read shop").ok();
+    let variables =
+        format!("NO_PROXY=none HTTPS_PROXY=http://a:b@10.99.0.254:3128 WEFT_KEY='{key}'");
+    let client = format!(
+        "env -u WEFT_HOST HOME={} {variables} {}",
+        lab.dir().display(),
+        weft_binary().display()
+    );
+    lab.host(2).sh(&format!("{client} node ls")).prints(&["n1"]);
     // This host needs no proxy.
     join(3, "a:wrong").ok();
     lab.host(2).restart();

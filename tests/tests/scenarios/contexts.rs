@@ -3,7 +3,7 @@
 use weft_tests::{Lab, Laptop, TIMEOUT, eventually};
 
 /// Returns the laptop of servers whose daemons run, with the context `cN` for each.
-fn laptop_of(lab: &Lab) -> Laptop {
+pub fn laptop_of(lab: &Lab) -> Laptop {
     let laptop = lab.servers();
     for (number, host) in (1..).zip(lab.hosts()) {
         host.sh(&format!("ln -s {}/bin/weft /usr/local/bin", laptop.home.display())).ok();
@@ -97,4 +97,22 @@ fn commands_follow_the_managers_and_leave_their_own_objects_alone() {
     laptop.sh("weft ps").refused(1, &["--adopt c2"]);
     laptop.sh("weft context rm -f c2; weft context create c2 --endpoint ssh://root@n2").ok();
     assert_eq!(laptop.sh("weft --context c2 service ls -q").ok(), "");
+}
+
+#[test]
+fn commands_for_servers_keep_to_their_cluster() {
+    let lab = Lab::new("reused-server", 2);
+    let laptop = lab.servers();
+    laptop.sh("weft cluster up --name prod root@n1 root@n2; weft node promote n2").ok();
+    let cluster = || laptop.sh("weft --context prod cluster inspect -f {{.ID}}");
+    let prod = cluster().ok();
+    laptop.sh("weft node demote n1").ok();
+    eventually("n1 leaves", TIMEOUT, || lab.host(1).cli("cluster leave").text());
+
+    laptop.sh("weft cluster up root@n1").ok();
+    assert_eq!(laptop.sh("weft context show").ok(), "n1");
+    assert_eq!(cluster().ok(), prod);
+
+    let key = lab.host(2).cli("user add boss --key --admin").ok();
+    laptop.sh(&format!("WEFT_KEY='{key}' weft cluster upgrade")).refused(1, &["another cluster"]);
 }

@@ -46,13 +46,13 @@ impl Selected {
         });
         if let Some(last) = recent {
             others.retain(|host| *host != last.host);
-            if let Some(client) = self.manager_at(&last.host, connection).await {
+            if let Ok(client) = self.manager_at(&last.host, connection).await {
                 self.save();
                 self.warn(&format!("using {} in place of {own}", last.host), err);
                 return Ok(client);
             }
         }
-        let (fallback, home) = match greet(connection, !others.is_empty()).await {
+        let (mut fallback, home) = match greet(connection, !others.is_empty()).await {
             Ok((client, info)) if self.accepts(&info, scope) => {
                 let client = self.use_own(client, &info, scope).await?;
                 if info.is_manager || others.is_empty() {
@@ -77,7 +77,17 @@ impl Selected {
             }
         };
         for host in others {
-            let Some(client) = self.manager_at(&host, connection).await else { continue };
+            let client = match self.manager_at(&host, connection).await {
+                Ok(client) => client,
+                // A manager's refusal says more than the silence of another.
+                Err(refusal @ Error::Refused { .. })
+                    if matches!(fallback, Err(Error::Unreachable { .. })) =>
+                {
+                    fallback = Err(refusal);
+                    continue;
+                }
+                Err(_) => continue,
+            };
             let why =
                 if let Home::Away(why) = &home { why } else { &format!("{own} is no manager") };
             self.warn(&format!("using {host}: {why}"), err);
@@ -135,15 +145,15 @@ impl Selected {
         client.in_cluster(&info.cluster_id)
     }
 
-    async fn manager_at(&mut self, host: &str, own: &Connection) -> Option<Client> {
+    async fn manager_at(&mut self, host: &str, own: &Connection) -> Result<Client, Error> {
         let connection = Connection { host: host.to_owned(), ..own.clone() };
-        let (client, info) = greet(&connection, true).await.ok()?;
+        let (client, info) = greet(&connection, true).await?;
         if !info.is_manager || info.cluster_id != self.known.cluster {
-            return None;
+            return Err(Error::unreachable(host, "it is no manager of the cluster"));
         }
         self.known.learn(&client, &info, &own.host).await;
         let home = Home::Away(format!("{} is not in use", own.host));
-        client.with_home(home).in_cluster(&info.cluster_id).ok()
+        client.with_home(home).in_cluster(&info.cluster_id)
     }
 
     fn refusal(&self, host: &str, info: &v1::InfoResponse) -> Error {

@@ -69,6 +69,20 @@ pub(super) async fn join(context: &str, token: &str) -> Result<(Endpoint, Known)
     Ok((endpoint, known))
 }
 
+/// Returns whether a context has a login that was ended, in the cluster of this invitation.
+pub(super) async fn is_renewal(context: &str, token: &str) -> bool {
+    let roots = directory(context).ok().and_then(|dir| fs::read_to_string(dir.join("ca.pem")).ok());
+    let mut connection = Connection::new("");
+    roots
+        .zip(token.parse::<UserToken>().ok())
+        .is_some_and(|(roots, token)| token.proof.pins(&roots))
+        && super::apply(Some(context.to_owned()), &mut connection).is_ok()
+        && matches!(
+            super::selected::greet(&connection, false).await,
+            Err(weft_client::Error::Refused { .. })
+        )
+}
+
 pub(super) fn forget(context: &str) {
     let _ = directory(context).map(fs::remove_dir_all);
 }
