@@ -54,8 +54,8 @@ impl ClusterApi {
     }
 
     /// The gate only admits these calls on a manager, but it may have stopped since.
-    fn manager(&self) -> Result<Arc<weft_manager::manager::Manager>, Status> {
-        self.node()?.manager().ok_or_else(not_a_member)
+    fn manager(&self) -> Result<weft_manager::manager::Manager, Status> {
+        Ok(self.node()?.manager().ok_or_else(not_a_member)?.for_caller())
     }
 }
 
@@ -196,7 +196,7 @@ impl ClusterService for ClusterApi {
     }
 
     async fn inspect(&self, _: Request<InspectClusterRequest>) -> Answer<InspectClusterResponse> {
-        api::cluster::inspect(&*self.manager()?).await.map(Response::new)
+        api::cluster::inspect(&self.manager()?).await.map(Response::new)
     }
 
     async fn update(
@@ -204,7 +204,7 @@ impl ClusterService for ClusterApi {
         request: Request<UpdateClusterRequest>,
     ) -> Answer<UpdateClusterResponse> {
         let node = self.node()?;
-        let answer = api::cluster::update(&*self.manager()?, request.into_inner()).await?;
+        let answer = api::cluster::update(&self.manager()?, request.into_inner()).await?;
         follow_autolock(&node).await?;
         Ok(Response::new(answer))
     }
@@ -218,24 +218,24 @@ impl ClusterService for ClusterApi {
 
     async fn unlock_key(&self, request: Request<UnlockKeyRequest>) -> Answer<UnlockKeyResponse> {
         let node = self.node()?;
-        let answer = api::cluster::unlock_key(&*self.manager()?, request.into_inner()).await?;
+        let answer = api::cluster::unlock_key(&self.manager()?, request.into_inner()).await?;
         follow_autolock(&node).await?;
         Ok(Response::new(answer))
     }
 
     async fn rotate_root(&self, request: Request<RotateRootRequest>) -> Answer<RotateRootResponse> {
-        api::root::rotate(&*self.manager()?, request.into_inner()).await.map(Response::new)
+        api::root::rotate(&self.manager()?, request.into_inner()).await.map(Response::new)
     }
 
     async fn join_token(&self, request: Request<JoinTokenRequest>) -> Answer<JoinTokenResponse> {
-        api::cluster::token(&*self.manager()?, request.into_inner()).await.map(Response::new)
+        api::cluster::token(&self.manager()?, request.into_inner()).await.map(Response::new)
     }
 
     async fn client_certificate(
         &self,
         request: Request<ClientCertificateRequest>,
     ) -> Answer<ClientCertificateResponse> {
-        api::cluster::client_certificate(&*self.manager()?, request.into_inner())
+        api::cluster::client_certificate(&self.manager()?, request.into_inner())
             .await
             .map(Response::new)
     }
@@ -244,16 +244,14 @@ impl ClusterService for ClusterApi {
         &self,
         _request: Request<ListClientCertificatesRequest>,
     ) -> Answer<ListClientCertificatesResponse> {
-        api::cluster::list_clients(&*self.manager()?).await.map(Response::new)
+        api::cluster::list_clients(&self.manager()?).await.map(Response::new)
     }
 
     async fn revoke_client_certificate(
         &self,
         request: Request<RevokeClientCertificateRequest>,
     ) -> Answer<RevokeClientCertificateResponse> {
-        api::cluster::revoke_client(&*self.manager()?, request.into_inner())
-            .await
-            .map(Response::new)
+        api::cluster::revoke_client(&self.manager()?, request.into_inner()).await.map(Response::new)
     }
 }
 
@@ -319,10 +317,11 @@ async fn info(node: &Node) -> Result<InfoResponse, Status> {
     info.cluster_active = true;
     info.node_id = member.node.to_string();
     info.is_manager = node.manager().is_some();
+    // A renewed client trusts only the next root.
     if let Some(state) = node.manager().map(|manager| manager.view())
-&& let Some(next) = state.cluster().and_then(|cluster| cluster.root_rotation.as_ref())
-// A renewed client trusts only the next root.
-&& next.keep_clients && state.nodes_without_certificate_of(&next.id).next().is_none()
+        && let Some(next) = state.cluster().and_then(|cluster| cluster.root_rotation.as_ref())
+        && next.keep_clients
+        && state.nodes_without_certificate_of(&next.id).next().is_none()
     {
         info.next_root.clone_from(&next.id);
     }

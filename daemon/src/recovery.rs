@@ -217,18 +217,30 @@ fn regained_access(state: &State) -> Vec<String> {
     let of_credentials = holders.into_iter().map(|(kind, names)| {
         warning(kind, &format!(" {}: weft cluster credentials", Vec::from_iter(names).join(", ")))
     });
-    // The lost state is not there to compare with.
-    let restrictions = state.services().next().map(|_| {
-let open = state.routes().filter(|(_, route)| !route.is_guarded()).map(|(_, route)| format!("route {route}"));
-let unruled = state.services().filter(|service| !service.spec.rules.is_enforced()).map(|service| service.spec.name.clone());
-let names = Vec::from_iter(open.chain(unruled));
-let names = if names.is_empty() { String::new() } else { format!("; without rules: {:.500}", names.join(", ")) };
-format!("rules, policies and restrictions of routes are those of the backup, which opens what was closed since{names}")
-});
     of_credentials
-        .chain(restrictions)
+        .chain(restored_restrictions(state))
         .chain((state.nodes().count() > 1).then(|| warning("node", ": weft node ls")))
         .collect()
+}
+
+/// Names what has no rules, because the lost state is not there to compare with.
+fn restored_restrictions(state: &State) -> Option<String> {
+    const WARNING: &str = "rules, policies and restrictions of routes are those of the backup, \
+                           which opens what was closed since";
+    state.services().next()?;
+    let open = state
+        .routes()
+        .filter(|(_, route)| !route.is_guarded())
+        .map(|(_, route)| format!("route {route}"));
+    let unruled = state
+        .services()
+        .filter(|service| !service.spec.rules.is_enforced())
+        .map(|service| service.spec.name.clone());
+    let names = Vec::from_iter(open.chain(unruled)).join(", ");
+    Some(match names.is_empty() {
+        true => WARNING.to_owned(),
+        false => format!("{WARNING}; without rules: {names:.500}"),
+    })
 }
 
 /// Service through which a leader contacts nodes that may belong to earlier managers.

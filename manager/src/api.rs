@@ -124,7 +124,7 @@ impl Api {
         let manager = self.slot.load_full();
         let manager = manager
             .ok_or_else(|| Status::failed_precondition("this node is no longer a manager"))?;
-        Ok(manager.acting_for(crate::gate::ACTOR.try_with(Clone::clone).ok().flatten()))
+        Ok(manager.for_caller())
     }
 }
 

@@ -13,7 +13,9 @@ pub mod rotation;
 pub mod throttle;
 pub mod tokens;
 
-pub use authority::{Authority, AuthorityError, IssueError, Issued, MAX_VALIDITY, Subject};
+pub use authority::{
+    Authority, AuthorityError, IssueError, Issued, MAX_VALIDITY, MIN_VALIDITY, Subject,
+};
 pub use membership::{ProofError, prove_member, valid_roots};
 pub use own::{OwnError, sign_own};
 pub use rotation::{ExternalRoot, RotationError, next_root};

@@ -4,15 +4,12 @@
 mod routes;
 mod rules;
 
-pub use self::{
-    routes::{doubtful_logins, keep as keep_route_restrictions},
-    rules::unmatched_rules,
-};
+pub use self::{routes::keep as keep_route_restrictions, rules::unmatched_rules};
 pub use crate::spec::guard::{Guard, wider};
 use crate::{
     State,
     spec::{
-        ServiceSpec,
+        Mount, ServiceSpec,
         guard::{self, some_of},
     },
     stack,
@@ -40,15 +37,77 @@ impl Opening {
 
 pub fn openings(before: &State, after: &State) -> Vec<Opening> {
     let mut all = rules::of_services(before, after);
-    all.extend(rules::of_policies(before, after));
+    all.extend(rules::of_networks(before, after));
     all.extend(routes::openings(before, after));
     all.sort();
     all.dedup();
     all
 }
 
+/// Returns warnings about restrictions that, from this change on, do less than they seem to.
+pub fn doubts(before: &State, after: &State) -> Vec<String> {
+    let mut all = routes::doubtful_logins(before, after);
+    all.extend(rules::idle_policies(before, after));
+    for pair in before.changed_services(after) {
+        let [old, new] = [(before, pair.old), (after, pair.new)].map(|(state, service)| {
+            service.map(|service| routes::bypasses(state, &service.spec)).unwrap_or_default()
+        });
+        all.extend(&new - &old);
+    }
+    all
+}
+
+/// Returns the present spec of the service with this name, or else the last that its stack has released.
+pub fn latest_spec<'a>(state: &'a State, of: &ServiceSpec) -> Option<&'a ServiceSpec> {
+    let released = || {
+        state
+            .stack_releases(stack::name(&of.labels)?)
+            .iter()
+            .rev()
+            .flat_map(|release| &release.services)
+            .find(|spec| spec.name == of.name)
+    };
+    state.service_named(&of.name).map(|service| &service.spec).or_else(released).map(|spec| &**spec)
+}
+
+/// Returns the specs whose place a service takes. A new one may be any that its stack loses at the
+/// same time, or one that has left a volume to it.
+fn predecessors<'a>(
+    before: &'a State,
+    after: &'a State,
+    new: &'a ServiceSpec,
+) -> Vec<&'a ServiceSpec> {
+    let mut all = Vec::from_iter(latest_spec(before, new));
+    let Some(stack) =
+        stack::name(&new.labels).filter(|_| before.service_named(&new.name).is_none())
+    else {
+        return all;
+    };
+    let volumes = |spec: &'a ServiceSpec| {
+        spec.container.mounts.iter().filter_map(|mount| match mount {
+            Mount::Volume { name, .. } if !name.is_empty() => Some(name),
+            _ => None,
+        })
+    };
+    let released =
+        before.stack_releases(stack).last().into_iter().flat_map(|release| &release.services);
+    let with_data =
+        released.filter(|old| volumes(old).any(|name| volumes(new).any(|own| own == name)));
+    let others = before.stack_services(stack).map(|service| &service.spec).chain(with_data);
+    all.extend(others.filter(|old| after.service_named(&old.name).is_none()).map(|old| &**old));
+    all
+}
+
 /// Gives an earlier spec the rules and route restrictions of the `present` one, where it allows more.
-pub fn keep_restrictions(earlier: &mut ServiceSpec, present: &ServiceSpec) {
+/// Returns warnings about the rules that its program may miss.
+pub fn keep_restrictions(earlier: &mut ServiceSpec, present: &ServiceSpec) -> Vec<String> {
+    let withheld = wider(&present.rules, &earlier.rules);
     guard::keep(&mut earlier.rules, &present.rules);
     keep_route_restrictions(earlier, present);
+    withheld
+        .into_iter()
+        .map(|(_, text)| {
+            format!("{} keeps its present rules; in the earlier release it {text}", earlier.name)
+        })
+        .collect()
 }

@@ -78,6 +78,10 @@ pub struct Grant {
     pub max_tasks: u32,
     /// Bytes of a task.
     pub max_memory: u64,
+    /// What services still had when the user lost the right to it, as `KIND/NAME`. Unlike what an
+    /// administrator has given to a service, it may not stay.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub revoked: BTreeSet<String>,
     /// IDs of the images whose configuration came with the present request. It names all layers, and
     /// so gives what the image would.
     #[serde(skip)]
@@ -112,6 +116,12 @@ impl Grant {
         all.into_iter()
             .filter(move |(it, _)| right == Right::Read || *it == right)
             .flat_map(|(_, stacks)| stacks)
+    }
+
+    pub(crate) fn routes_host(&self, host: &str) -> bool {
+        self.routes
+            .iter()
+            .any(|own| own == host || own.strip_prefix('*').is_some_and(|end| host.ends_with(end)))
     }
 
     pub(crate) fn uses(&self, kind: &str, name: &str) -> bool {

@@ -162,13 +162,21 @@ impl Secrets<'_> {
             call!(self.client, &what, secrets.update(request))?.secret.unwrap_or_default().services;
         context.line(&args.name)?;
         users.retain(|name, version| before.services.get(name) != Some(version));
+        let secret_name = before.spec.unwrap_or_default().name;
         let mut targets = Vec::new();
         for name in users.keys() {
             if !args.wait.quiet {
                 writeln!(context.err, "Updating service {name}")?;
             }
             let found = service::get(self.client, "service", name).await?;
-            targets.push(Target::new(found, None, Goal::Converge));
+            // A secret of routes alone starts no update, so the status is that of an earlier one.
+            let container = found.spec.as_ref().and_then(|spec| spec.container.as_ref());
+            let mut files = container
+                .into_iter()
+                .flat_map(|container| container.secrets.iter().chain(&container.configs));
+            if files.any(|file| file.source == secret_name) {
+                targets.push(Target::new(found, None, Goal::Converge));
+            }
         }
         if args.wait.detach {
             return Ok(());

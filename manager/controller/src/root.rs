@@ -10,9 +10,9 @@ pub(crate) fn run(draft: &mut Draft) {
         return;
     }
     let rotation = draft.state().cluster().and_then(|cluster| cluster.root_rotation.clone());
+    // `State::apply` cannot check the users: managers of 0.4.0 must come to the same result.
     if let Some(rotation) = rotation
-// `State::apply` cannot check this: managers of 0.4.0 must come to the same result.
-&& (!rotation.keep_clients || draft.state().ending_credentials(draft.now()).is_empty())
+        && (!rotation.keep_clients || draft.state().ending_credentials(draft.now()).is_empty())
     {
         draft.decide(Command::FinishRootRotation { id: rotation.id.clone() });
     }

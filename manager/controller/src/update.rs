@@ -95,6 +95,7 @@ fn roll_back(draft: &mut Draft, service: &Service, cause: &str) -> bool {
     {
         // A rule may be why the release has failed, but a visitor who is kept out is not.
         access::keep_route_restrictions(Arc::make_mut(&mut spec), &service.spec);
+        before.leave_moved_routes(Arc::make_mut(&mut spec), &|_| true);
         let (expect, kind) = (Some(service.meta.version), UpdateKind::Rollback);
         draft.decide(Command::UpdateService { id: service.id, expect, spec, vips, kind });
     }

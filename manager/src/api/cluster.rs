@@ -76,7 +76,9 @@ pub async fn update(
         request.trusted_proxies.iter().chain(&request.proxy_protocol),
     ));
     if request.trusted_proxies.iter().any(|text| !text.is_empty()) {
-        manager.warn(["a trusted proxy must write X-Forwarded-For itself; if it passes TCP, visitors can claim any address: use --proxy-protocol instead".to_owned()]);
+        let text = "a trusted proxy must write X-Forwarded-For itself; if it passes TCP, \
+                    visitors can claim any address: use --proxy-protocol instead";
+        manager.warn([text.to_owned()]);
     }
     Ok(UpdateClusterResponse { cluster: Some(to_wire(&*cluster(&state)?)) })
 }

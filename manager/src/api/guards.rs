@@ -38,6 +38,14 @@ fn running<'a>(state: &'a State, node: &Node) -> impl Iterator<Item = (&'a Task,
     })
 }
 
+/// A node that is away does not learn that its label has changed.
+fn may_serve_routes(node: &Node) -> bool {
+    node.is_edge()
+        || !node.in_touch()
+            && node.spec.labels.contains_key(Node::EDGE_LABEL)
+            && node.meta.updated > node.since
+}
+
 pub(super) fn enforcement(
     manager: &Manager,
     state: &State,
@@ -59,7 +67,7 @@ pub(super) fn enforcement(
                 .filter(|(_, service)| is_named(service))
                 .map(|(task, _)| task.name()),
         );
-        lacking.extend((request.routes && node.is_edge()).then(|| "routes".to_owned()));
+        lacking.extend((request.routes && may_serve_routes(node)).then(|| "routes".to_owned()));
         if !lacking.is_empty() {
             let hostname = node.description.hostname.clone();
             nodes.push(v1::enforcement_response::Node {
@@ -74,7 +82,8 @@ pub(super) fn enforcement(
 
 /// Says which restrictions a node may not enforce.
 pub(super) fn unenforced(manager: &Manager, state: &State, node: &Node) -> Option<String> {
-    let routes = || state.routes().filter(|(_, route)| route.is_guarded() && node.is_edge());
+    let routes =
+        || state.routes().filter(|(_, route)| route.is_guarded() && may_serve_routes(node));
     if !node.restricts_routes()
         && let Some((_, route)) = routes().next()
     {

@@ -48,10 +48,15 @@ pub(super) fn check_service(
     now: Time,
 ) -> Result<(), Status> {
     spec.routes.iter().try_for_each(|route| {
-if route.needs_https_proxy() && after.cluster().is_none_or(|cluster| cluster.spec.trusted_proxies.is_empty()) && !before.routes().any(|(_, old)| old == route) {
-let hint = "turn TLS on, or name the proxy that ends it: weft cluster update --trusted-proxy CIDR";
-return Err(invalid(&Invalid::new(Field::Route, route, "would send passwords in the clear").hint(hint)));
-}
+        let has_proxy =
+            after.cluster().is_some_and(|cluster| !cluster.spec.trusted_proxies.is_empty());
+        if route.needs_https_proxy() && !has_proxy && !before.routes().any(|(_, old)| old == route)
+        {
+            let hint = "turn TLS on, or name the proxy that ends it: \
+                        weft cluster update --trusted-proxy CIDR";
+            let error = Invalid::new(Field::Route, route, "would send passwords in the clear");
+            return Err(invalid(&error.hint(hint)));
+        }
         after.route_secret(&route.basic_auth).map_or(Ok(()), |it| check_logins(route, &it.data))?;
         match (&route.tls, after.served_certificate(&route.host, &route.tls)) {
             (RouteTls::Secret(name), Some(data)) => check(before, route, name, data, now),

@@ -131,6 +131,7 @@ impl ServiceService for Api {
     ) -> Answer<RollbackServiceResponse> {
         let manager = self.manager()?;
         let name = named(request.get_ref())?;
+        let mut notices = Vec::new();
         let RollbackServiceRequest { service, keep_restrictions, refuse_if_opens, .. } =
             request.into_inner();
         let choice = |state: &State, _: &mut dyn IdSource| {
@@ -146,8 +147,9 @@ impl ServiceService for Api {
             }
             state.confine(&mut previous);
             writers::claim_again(state, &mut previous).map_err(|error| refused(&error))?;
+            notices = state.leave_moved_routes(&mut previous, &|_| true);
             if keep_restrictions {
-                access::keep_restrictions(&mut previous, &service.spec);
+                notices.extend(access::keep_restrictions(&mut previous, &service.spec));
             }
             let command = update(state, &service, previous, version, UpdateKind::Rollback)?;
             if keep_restrictions || refuse_if_opens {
@@ -156,6 +158,7 @@ impl ServiceService for Api {
             Ok(command)
         };
         let (id, state) = manager.decide(name, choice).await?;
+        manager.warn(notices);
         Ok(Response::new(RollbackServiceResponse {
             service: Some(changed(&manager, &state, &id)?),
         }))

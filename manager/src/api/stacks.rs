@@ -53,6 +53,15 @@ impl StackService for Api {
         };
         let routes = request.services.iter().flat_map(|spec| &spec.routes);
         manager.warn(weft_proto::convert::route::widened(routes.flat_map(|route| &route.allow)));
+        // A deployment that is repeated closes nothing, but what the first has closed may still be open.
+        let present = manager.view();
+        manager.warn(present.nodes().filter_map(|node| {
+            Some(format!(
+                "node {}: {}",
+                node.description.hostname,
+                super::guards::unenforced(&manager, &present, node)?
+            ))
+        }));
         let (state, mut changes) = answer.unwrap_or_default();
         if request.plan {
             obstacles::add(state.without_grant(), &mut changes);

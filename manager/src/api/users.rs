@@ -109,14 +109,17 @@ impl UserService for Api {
         let request = request.into_inner();
         let grant = team::grant_of(request.grant.clone().unwrap_or_default())
             .map_err(|error| invalid(&error))?;
+        let mut warnings = Vec::new();
         let choice = |state: &State, _: &mut dyn IdSource| {
             let user = state.user(&request.name).map_err(|error| refused(&error))?;
-            Ok(Command::PutUser {
-                user: Arc::new(User { grant: grant.clone(), ..User::clone(user) }),
-            })
+            let mut grant = grant.clone();
+            if let Some((old, new)) = user.grant.as_ref().zip(grant.as_mut()) {
+                warnings = state.note_revoked(old, Arc::make_mut(new));
+            }
+            Ok(Command::PutUser { user: Arc::new(User { grant, ..User::clone(user) }) })
         };
         self.manager()?.decide(named(&request)?, choice).await?;
-        self.manager()?.warn(too_little_memory(grant.as_deref()));
+        self.manager()?.warn(warnings.into_iter().chain(too_little_memory(grant.as_deref())));
         Ok(Response::new(v1::UpdateUserResponse {}))
     }
 
@@ -171,9 +174,10 @@ impl UserService for Api {
         check_root(&state, &user, now)?;
         let ttl = match &user.token {
             Some(token) if token.expires <= now => return Err(unknown()),
-            Some(token) if token.is_key => {
-                token.expires.since(now).min(if request.key { DAY } else { LONG })
-            }
+            Some(token) if token.is_key => token
+                .expires
+                .since(now)
+                .clamp(crate::ca::MIN_VALIDITY, if request.key { DAY } else { LONG }),
             _ if request.key => {
                 return Err(hinted(
                     Code::InvalidArgument,
@@ -254,7 +258,10 @@ fn with_token(state: &State, name: &str) -> Result<v1::AddUserResponse, Status> 
     if managers.len() == state.nodes().count()
         && user.grant.as_ref().is_some_and(|grant| !grant.managers && !grant.deploy.is_empty())
     {
-        notices.push(format!("all nodes are managers, where the tasks of {name} may not run; to allow it: weft user update {name} --managers"));
+        notices.push(format!(
+            "all nodes are managers, where the tasks of {name} may not run; \
+             to allow it: weft user update {name} --managers"
+        ));
     }
     let token = weft_identity::UserToken { proof: proof(state, &user.id)?, managers }.to_string();
     Ok(v1::AddUserResponse { user: Some(team::user(state, user, state.now())), token, notices })

@@ -60,7 +60,7 @@ impl Actor {
                 detail: opening.text,
             });
         }
-        change.notices.extend(access::doubtful_logins(state, next));
+        change.notices.extend(access::doubts(state, next));
         // The limits of users come with new tasks.
         for closed in access::openings(next, state)
             .into_iter()

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use ipnet::IpNet;
 
-use super::{Guard, Opening, some_of};
+use super::{Guard, Opening, predecessors, some_of};
 use crate::{
     State,
     spec::{Route, ServiceSpec},
@@ -14,14 +14,49 @@ use crate::{
 fn serving<'a, T>(all: &'a [(T, &'a Route)], wanted: &Route) -> Option<&'a (T, &'a Route)> {
     let is_named = all.iter().any(|(_, route)| route.host == wanted.host);
     let host = if is_named { wanted.host.clone() } else { wanted.wildcard()? };
-    let path = wanted.path.to_ascii_lowercase();
-    let covers = |route: &Route| {
-        path.strip_prefix(&route.path.to_ascii_lowercase())
-            .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-    };
     all.iter()
-        .filter(|(_, route)| route.host == host && covers(route))
+        .filter(|(_, route)| route.host == host && covers(route, wanted))
         .max_by_key(|(_, route)| route.path.len())
+}
+
+fn covers(outer: &Route, inner: &Route) -> bool {
+    inner.path.split_at_checked(outer.path.len()).is_some_and(|(start, rest)| {
+        start.eq_ignore_ascii_case(&outer.path) && (rest.is_empty() || rest.starts_with('/'))
+    })
+}
+
+/// Returns the name under which `other` leads to pages of `guarded`, if both have one service.
+fn same_pages(guarded: &Route, other: &Route) -> Option<Route> {
+    let inner = if covers(other, guarded) {
+        guarded
+    } else {
+        Some(other).filter(|_| covers(guarded, other))?
+    };
+    (guarded.port == other.port && other.redirect.is_empty())
+        .then(|| Route { path: inner.path.clone(), ..other.clone() })
+}
+
+/// Returns warnings about the ways around the restricted routes of a service.
+pub(super) fn bypasses(state: &State, spec: &ServiceSpec) -> BTreeSet<String> {
+    let mut ways = BTreeSet::new();
+    for guarded in spec.routes.iter().filter(|route| route.is_guarded()) {
+        let all = Vec::from_iter(state.routes());
+        let open =
+            spec.routes.iter().filter(|route| !route.is_guarded() && route.host != guarded.host);
+        let names = open.filter_map(|other| {
+            same_pages(guarded, other)
+                .filter(|name| serving(&all, name).is_some_and(|(_, route)| *route == other))
+        });
+        let ports = spec
+            .ports
+            .iter()
+            .filter(|port| port.target == guarded.port)
+            .map(|port| format!("published port {}", port.published));
+        ways.extend(names.map(|name| name.to_string()).chain(ports).map(|way| {
+            format!("route {guarded} is restricted, but {way} opens access to the same tasks")
+        }));
+    }
+    ways
 }
 
 fn added(old: &[IpNet], new: &[IpNet]) -> Option<String> {
@@ -71,44 +106,48 @@ pub(super) fn openings(before: &State, after: &State) -> Vec<Opening> {
         Some((old, new)) => old.spec.routes != new.spec.routes,
         None => pair.any().any(|service| !service.spec.routes.is_empty()),
     });
-    if !(is_rerouted || proxies.is_some() || !forgotten.is_empty() || before.changes_hosts(after))
-        || !before.routes().any(|(_, route)| route.is_guarded())
-    {
+    if !(is_rerouted || proxies.is_some() || !forgotten.is_empty() || before.changes_hosts(after)) {
         return Vec::new();
     }
     let [old_routes, new_routes] = [before, after].map(|state| Vec::from_iter(state.routes()));
-    let mut all = Vec::new();
+    let mut ways = Vec::new();
     // The requests of a route that is removed go to the one above it.
     for (_, name) in old_routes.iter().filter(|(_, route)| route.is_guarded()).chain(&new_routes) {
+        ways.extend(
+            serving(&old_routes, name)
+                .filter(|(_, old)| old.is_guarded())
+                .map(|(_, old)| (Route::clone(name), *old)),
+        );
+    }
+    // A name that did not lead to the service is another way to its restricted pages.
+    for (service, new) in
+        new_routes.iter().filter(|(service, _)| before.service(service.id) != Some(service))
+    {
+        for former in predecessors(before, after, &service.spec) {
+            for old in former.routes.iter().filter(|route| route.is_guarded()) {
+                let is_new = |name: &Route| {
+                    serving(&old_routes, name).is_none_or(|(owner, route)| {
+                        owner.spec.name != former.name || !route.redirect.is_empty()
+                    })
+                };
+                let is_served = |name: &Route| {
+                    serving(&new_routes, name).is_some_and(|(_, route)| route == new)
+                };
+                ways.extend(
+                    same_pages(old, new).filter(is_new).filter(is_served).map(|name| (name, old)),
+                );
+            }
+        }
+    }
+    let mut all = Vec::new();
+    for (name, old) in ways {
         let Some((service, new)) =
-            serving(&new_routes, name).filter(|(_, route)| route.redirect.is_empty())
+            serving(&new_routes, &name).filter(|(_, route)| route.redirect.is_empty())
         else {
             continue;
         };
-        let old = serving(&old_routes, name)
-            .map(|(_, route)| *route)
-            .filter(|route| route.redirect.is_empty());
-        // Another host is another way to the same pages.
-        let Some(old) = old.or_else(|| {
-            let routes = &before.service_named(&service.spec.name)?.spec.routes;
-            let same_pages = routes
-                .iter()
-                .filter(|route| route.port == new.port && route.path.starts_with(&new.path));
-            same_pages.filter(|route| route.is_guarded()).find(|route| {
-                let there = Route { host: new.host.clone(), ..Route::clone(route) };
-                serving(&new_routes, &there).is_some_and(|(_, route)| route == new)
-            })
-        }) else {
-            continue;
-        };
-
-        let path = std::cmp::max_by_key(&name.path, &old.path, |path| path.len());
         let mut add = |guard, text: &str| {
-            all.push(Opening::new(
-                guard,
-                &service.spec,
-                format!("route {}{path} {text}", name.host),
-            ))
+            all.push(Opening::new(guard, &service.spec, format!("route {name} {text}")))
         };
         if let Some(clients) = new_clients(old, new) {
             add(Guard::Allow, &format!("allows {clients}"));
@@ -136,7 +175,7 @@ pub(super) fn openings(before: &State, after: &State) -> Vec<Opening> {
 }
 
 /// Returns warnings about the passwords that routes get in `after`.
-pub fn doubtful_logins(before: &State, after: &State) -> Vec<String> {
+pub(super) fn doubtful_logins(before: &State, after: &State) -> Vec<String> {
     let [old, new] = [before, after].map(|state| {
         BTreeSet::from_iter(
             state.routes().map(|(_, route)| &route.basic_auth).filter(|name| !name.is_empty()),

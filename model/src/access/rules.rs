@@ -1,117 +1,137 @@
 //! Access between services, and from them to the outside.
 
-use std::collections::BTreeSet;
-
-use super::{Guard, Opening, some_of};
+use super::{Guard, Opening, predecessors, some_of};
 use crate::{
-    State,
+    NetworkId, State,
     spec::{
         ServiceSpec,
         guard::{enforced, wider},
-        rules::{Rule, RulePeer},
+        rules::{NetworkRules, Rule, RulePeer, RulePorts},
     },
     stack,
     team::NODE_PORTS,
 };
 
-/// Returns the networks of a service on which a policy protects it, or none does.
-fn networks<'a>(state: &'a State, spec: &ServiceSpec, protected: bool) -> BTreeSet<&'a str> {
-    let all = spec.networks.iter().filter_map(|usage| state.network(usage.network));
-    all.filter(|network| {
-        network.policies.iter().any(|policy| policy.to.eq_ignore_ascii_case(&spec.name))
-            == protected
-    })
-    .map(|network| network.spec.name.as_str())
-    .collect()
+/// Returns whom a service accepts on a network by its rules and policies, which add up.
+fn accepted(state: &State, spec: &ServiceSpec, network: NetworkId) -> Option<Vec<Rule>> {
+    let mut list = enforced(&spec.rules, Guard::Accept).map(<[Rule]>::to_vec);
+    let policies = state.network(network).into_iter().flat_map(|network| &network.policies);
+    for policy in policies.filter(|policy| policy.to.eq_ignore_ascii_case(&spec.name)) {
+        let ports =
+            policy.ports.iter().map(|&(protocol, port)| RulePorts::Range(protocol, port, port));
+        let ports = ports.chain(policy.ports.is_empty().then_some(RulePorts::All));
+        list.get_or_insert_default().extend(
+            ports.map(|ports| Rule {
+                peer: RulePeer::Name(policy.from.to_ascii_lowercase()),
+                ports,
+            }),
+        );
+    }
+    list
+}
+
+/// Returns what the `new` service allows beyond the `old` one, as the ends of sentences.
+fn compare(
+    before: &State,
+    old: &ServiceSpec,
+    after: &State,
+    new: &ServiceSpec,
+) -> Vec<(Guard, String)> {
+    let mut found = wider(&old.rules, &new.rules);
+    let has_policy = |state: &State, spec: &ServiceSpec| {
+        state.policies().any(|(_, policy)| policy.to.eq_ignore_ascii_case(&spec.name))
+    };
+    if has_policy(before, old) || has_policy(after, new) {
+        found.retain(|(guard, _)| *guard != Guard::Accept);
+        for network in new.networks.iter().filter_map(|usage| after.network(usage.network)) {
+            let former = match old.networks.iter().any(|usage| usage.network == network.id) {
+                true => accepted(before, old, network.id),
+                false => old.networks.iter().find_map(|usage| accepted(before, old, usage.network)),
+            };
+            let [former, present] = [former, accepted(after, new, network.id)]
+                .map(|accept| NetworkRules { accept, ..NetworkRules::default() });
+            found.extend(wider(&former, &present).into_iter().map(|(_, text)| {
+                (Guard::Policy, format!("{text} or policies on network {}", network.spec.name))
+            }));
+        }
+    }
+    if old.container.is_confined() {
+        let had = Vec::from_iter(old.container.listed(NODE_PORTS));
+        let ports = some_of(new.container.listed(NODE_PORTS).filter(|port| !had.contains(port)));
+        found
+            .extend(ports.map(|ports| {
+                (Guard::Confinement, format!("may connect to nodes at port {ports}"))
+            }));
+        if !new.container.is_confined() {
+            found.push((Guard::Confinement, "runs without the limits of users".to_owned()));
+        }
+    }
+    found
 }
 
 pub(super) fn of_services(before: &State, after: &State) -> Vec<Opening> {
-    let mut changed = before.changed_services(after);
-    changed.retain(|pair| pair.any().all(|service| service.spec.container.one_off.is_none()));
-    let removed = Vec::from_iter(
-        changed.iter().filter(|pair| pair.new.is_none()).filter_map(|pair| pair.old),
-    );
+    let mut specs =
+        Vec::from_iter(before.changed_services(after).into_iter().filter_map(|pair| pair.new));
+    for policy in before
+        .changed_networks(after)
+        .iter()
+        .flat_map(|pair| pair.any())
+        .flat_map(|network| &network.policies)
+    {
+        specs.extend(after.service_named(&policy.to));
+    }
     let mut all = Vec::new();
-    for pair in &changed {
-        let Some(new) = pair.new.map(|service| &*service.spec) else { continue };
-        // A new service may be any of those that its stack loses at the same time.
-        let replaced = removed.iter().copied().filter(|old| {
-            pair.old.is_none() && stack::name(&old.spec.labels) == stack::name(&new.labels)
-        });
-        for old in pair.old.into_iter().chain(replaced).map(|service| &*service.spec) {
-            let mut found = wider(&old.rules, &new.rules);
-            if old.container.is_confined() {
-                let had = Vec::from_iter(old.container.listed(NODE_PORTS));
-                let ports =
-                    some_of(new.container.listed(NODE_PORTS).filter(|port| !had.contains(port)));
-                found.extend(ports.map(|ports| {
-                    (Guard::Confinement, format!("may connect to nodes at port {ports}"))
-                }));
-                if !new.container.is_confined() {
-                    found.push((Guard::Confinement, "runs without the limits of users".to_owned()));
-                }
-            }
-            if !networks(before, old, true).is_empty()
-                && enforced(&new.rules, Guard::Accept).is_none()
-            {
-                let open = some_of(&networks(after, new, false) - &networks(before, old, false));
-                found.extend(
-                    open.map(|names| (Guard::Policy, format!("has no policy on network {names}"))),
-                );
-            }
+    for new in specs
+        .into_iter()
+        .map(|service| &*service.spec)
+        .filter(|spec| spec.container.one_off.is_none())
+    {
+        for old in predecessors(before, after, new) {
             let subject = if old.name == new.name {
                 new.name.clone()
             } else {
                 format!("{}, unlike {},", new.name, old.name)
             };
+            let found = compare(before, old, after, new).into_iter();
             all.extend(
-                found
-                    .into_iter()
-                    .map(|(guard, text)| Opening::new(guard, new, format!("{subject} {text}"))),
+                found.map(|(guard, text)| Opening::new(guard, new, format!("{subject} {text}"))),
             );
         }
     }
     all
 }
 
-pub(super) fn of_policies(before: &State, after: &State) -> Vec<Opening> {
+/// Returns the policies that end with their networks.
+pub(super) fn of_networks(before: &State, after: &State) -> Vec<Opening> {
     let mut all = Vec::new();
-    for pair in before.changed_networks(after) {
-        let Some(old) = pair.old else { continue };
-        let network = &old.spec.name;
-        let mut add = |service: &str, text| {
-            let labels = before
-                .service_named(service)
-                .map_or(&old.spec.labels, |service| &service.spec.labels);
-            let stack = stack::name(labels).unwrap_or_default().to_owned();
-            all.push(Opening { service: service.to_owned(), stack, guard: Guard::Policy, text });
-        };
-        let new = pair.new.map_or(&[][..], |network| &network.policies);
-        for gone in old.policies.iter().filter(|old| new.iter().all(|new| new.to != old.to)) {
-            add(
-                &gone.to,
-                match pair.new {
-                    Some(_) => format!("{} has no policy on network {network}", gone.to),
-                    None => format!(
-                        "policy {} for {} ends with network {network}, and does not return with it",
-                        gone.name, gone.to
-                    ),
-                },
-            );
-        }
-        for added in new.iter().filter(|new| !old.policies.contains(new)) {
-            if old.policies.iter().any(|old| old.to == added.to) {
-                add(
-                    &added.to,
-                    format!(
-                        "{} may be reached by {} by policy {}",
-                        added.to, added.from, added.name
-                    ),
-                );
-            }
-        }
+    for network in before
+        .changed_networks(after)
+        .into_iter()
+        .filter(|pair| pair.new.is_none())
+        .filter_map(|pair| pair.old)
+    {
+        all.extend(network.policies.iter().map(|policy| Opening {
+            service: policy.to.clone(),
+            stack: stack::name(&network.spec.labels).unwrap_or_default().to_owned(),
+            guard: Guard::Policy,
+            text: format!(
+                "policy {} for {} ends with network {}, and does not return with it",
+                policy.name, policy.to, network.spec.name
+            ),
+        }));
     }
     all
+}
+
+/// Returns warnings about the policies whose service is removed, perhaps for one of another name.
+pub(super) fn idle_policies(before: &State, after: &State) -> Vec<String> {
+    let idle = after.policies().filter(|(_, policy)| {
+        after.service_named(&policy.to).is_none() && before.service_named(&policy.to).is_some()
+    });
+    idle.map(|(_, policy)| {
+        format!("policy {} protects nothing without a service named {}", policy.name, policy.to)
+    })
+    .collect()
 }
 
 /// Returns a warning for each rule of a service that can match nothing.

@@ -58,6 +58,7 @@ fn rights(user: &User) -> std::collections::BTreeSet<String> {
         max_tasks,
         max_memory,
         images: _,
+        revoked: _,
     }) = user.grant.as_deref()
     else {
         return ["admin".to_owned()].into();

@@ -28,7 +28,8 @@ pub(super) fn mount_of<'a>(
     wanted: Access,
 ) -> Option<&'a Mount> {
     spec.container.mounts.iter().find(|mount| {
-        matches!(mount, Mount::Volume { name, access, .. } if name == volume && (*access == wanted || *access == Access::ReadWrite))
+        let Mount::Volume { name, access, .. } = mount else { return false };
+        name == volume && (*access == wanted || *access == Access::ReadWrite)
     })
 }
 
@@ -72,6 +73,68 @@ impl State {
         if let Some(grant) = closest {
             self.add_limits(spec, grant);
         }
+    }
+
+    /// Returns what a spec has, and a grant does not give, as `KIND/NAME`.
+    pub(super) fn beyond(&self, grant: &Grant, spec: &ServiceSpec) -> BTreeSet<String> {
+        let networks = spec.networks.iter().filter_map(|usage| self.network(usage.network));
+        let networks = networks
+            .map(|network| ("network", &*network.spec.name, stack::name(&network.spec.labels)));
+        let secrets = self.secrets.values().filter(|secret| secret.is_used_by(spec));
+        let secrets = secrets.map(|secret| {
+            (secret.spec.kind.word(), &*secret.spec.name, stack::name(&secret.spec.labels))
+        });
+        let volumes = spec.container.mounts.iter().filter_map(|mount| match mount {
+            Mount::Volume { name, .. } => Some(("volume", &**name, self.volume_owner(name))),
+            Mount::Bind { .. } | Mount::Tmpfs { .. } => None,
+        });
+        let node_ports = spec.container.listed(NODE_PORTS).map(|port| ("host", port, None));
+        let objects = networks
+            .chain(secrets)
+            .chain(volumes)
+            .chain(node_ports)
+            .filter(|(kind, name, owner)| {
+                !grant.uses(kind, name) && !grant.allows(Right::Deploy, *owner)
+            })
+            .map(|(kind, name, _)| format!("{kind}/{name}"));
+        let ports = spec
+            .ports
+            .iter()
+            .filter(|port| !grant.ports.contains(&port.published))
+            .map(|port| format!("port/{}", port.published));
+        let routes = spec
+            .routes
+            .iter()
+            .filter(|route| !grant.routes_host(&route.host))
+            .map(|route| format!("route/{}", route.host));
+        let gpus = (!grant.gpus && !spec.container.gpus.is_empty()).then(|| "GPUs".to_owned());
+        objects.chain(ports).chain(routes).chain(gpus).collect()
+    }
+
+    /// Records in the `new` grant what services have by the `old` one alone. Returns a warning for
+    /// each that the user can still reach.
+    pub fn note_revoked(&self, old: &Grant, new: &mut Grant) -> Vec<String> {
+        // The user may lose a stack, and get it back later.
+        new.revoked.clone_from(&old.revoked);
+        let mut warnings = Vec::new();
+        for spec in self.services().map(|service| &service.spec) {
+            let stack = stack::name(&spec.labels);
+            if !old.allows(Right::Deploy, stack) {
+                continue;
+            }
+            let given = &self.beyond(old, spec) - &old.revoked;
+            for lost in &self.beyond(new, spec) - &given {
+                if new.allows(Right::Deploy, stack) || new.allows(Right::Exec, stack) {
+                    warnings.push(format!(
+                        "{} keeps {lost} until it is deployed without it, \
+                         and the user can reach it there",
+                        spec.name
+                    ));
+                }
+                new.revoked.extend(self.supports(OWNERS_LEVEL).then_some(lost));
+            }
+        }
+        warnings
     }
 
     /// Returns the grants of the users who may deploy a spec.

@@ -180,6 +180,14 @@ impl<'a> Judge<'a> {
         let mut confined = spec.clone();
         self.state.confine(&mut confined);
         require(confined == *spec, "run a service without the limits of users", "")?;
+        if let Some(lost) =
+            grant.revoked.iter().find(|lost| self.state.beyond(grant, spec).contains(*lost))
+        {
+            return Err(Rejected::NotGranted {
+                what: format!("use {lost} any more"),
+                hint: "remove it from the service, or ask an administrator".to_owned(),
+            });
+        }
         let had = |same: &dyn Fn(&ServiceSpec) -> bool| present.is_some_and(same);
         let memory = container.limits.memory.max(reservations.memory);
         require(
@@ -211,9 +219,7 @@ impl<'a> Judge<'a> {
             )?;
         }
         for Route { host, path, .. } in routes {
-            let is_granted = grant.routes.iter().any(|it| {
-                it == host || it.strip_prefix('*').is_some_and(|end| host.ends_with(end))
-            });
+            let is_granted = grant.routes_host(host);
             let is_kept =
                 had(&|it| it.routes.iter().any(|it| (&it.host, &it.path) == (host, path)));
             require(is_granted || is_kept, &format!("route {host}"), &format!("--route {host}"))?;
@@ -354,7 +360,7 @@ impl<'a> Judge<'a> {
             }
             let flag = &format!("--use volume/{name}");
             match state.reported_owner(name) {
-                Some(owner) if owner == stack => {}
+                Some(owner) if owner == stack && name.starts_with(&format!("{stack}_")) => {}
                 Some(owner) if !owner.is_empty() || !labels.contains_key(GRANTED) => {
                     return Err(refusal(
                         format!("use volume {name}, which was not created for {stack}"),

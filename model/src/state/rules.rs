@@ -50,10 +50,15 @@ impl State {
     /// Describes the dangers to the data and the rules of a service, each with a hint.
     pub fn hazards(&self, service: &crate::Service) -> Vec<(String, String)> {
         let mut all = self.volume_disputes(&service.spec);
-        let paused = service
-            .previous
-            .as_ref()
-            .filter(|previous| service.is_paused() && !previous.makes_same_tasks(&service.spec));
+        let is_stuck = || {
+            service.update_in_progress().is_some()
+                && self
+                    .tasks_of(service.id)
+                    .any(|task| task.stuck.as_ref().is_some_and(|stuck| !stuck.hint.is_empty()))
+        };
+        let paused = service.previous.as_ref().filter(|previous| {
+            (service.is_paused() || is_stuck()) && !previous.makes_same_tasks(&service.spec)
+        });
         let lacking = paused.into_iter().flat_map(|previous| {
             let is_free = service.spec.container.is_confined() && !previous.container.is_confined();
             let of_rules = crate::spec::guard::wider(&service.spec.rules, &previous.rules)
@@ -71,7 +76,7 @@ impl State {
                     "finish the update, or roll it back and change only the rules".to_owned();
                 all.push((
                     format!(
-                        "the new rules are not in force while the update is paused: {names} {text}"
+                        "the new rules are not in force until the update goes on: {names} {text}"
                     ),
                     hint,
                 ));

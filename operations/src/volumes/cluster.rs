@@ -71,7 +71,13 @@ async fn ask(
     let list = |sizes| async move {
         let mut stub = client.on_node(&node.id).volumes();
         let answer = timeout(PATIENCE, stub.list(v1::ListVolumesRequest { sizes })).await;
-        answer.map(|answer| answer.ok().map(|answer| (answer.into_inner(), sizes)))
+        answer.map(|answer| match answer {
+            Err(status) if status.code() == tonic::Code::PermissionDenied => {
+                let warnings = vec![format!("its volumes are left out: {}", status.message())];
+                Some((v1::ListVolumesResponse { volumes: Vec::new(), warnings }, sizes))
+            }
+            answer => answer.ok().map(|answer| (answer.into_inner(), sizes)),
+        })
     };
     match list(sizes).await {
         Err(_) if sizes => list(false).await.ok()?,

@@ -68,8 +68,8 @@ reasons! {
     /// The certificate of the caller was issued by a root that has been rotated.
     FormerRoot = "FORMER_ROOT",
     NotAllowed = "NOT_ALLOWED",
-/// A rollback would allow more, and the caller has asked for a refusal of that.
-OpensAccess = "OPENS_ACCESS",
+    /// A rollback would allow more, and the caller has asked for a refusal of that.
+    OpensAccess = "OPENS_ACCESS",
     FaultsNotAllowed = "FAULTS_NOT_ALLOWED",
     /// No majority of the managers could reach each other during the fault.
     FaultBreaksQuorum = "FAULT_BREAKS_QUORUM",

@@ -50,6 +50,7 @@ pub fn user(state: &State, user: &User, now: Time) -> v1::User {
              max_tasks,
              max_memory,
              images: _,
+             revoked: _,
          }| v1::Grant {
             admin: false,
             read: list(read),
@@ -119,6 +120,7 @@ pub fn grant_of(wire: v1::Grant) -> Result<Option<Arc<Grant>>, Invalid> {
             .collect::<Result<_, _>>()?,
         gpus: wire.gpus,
         images: BTreeSet::new(),
+        revoked: BTreeSet::new(),
         managers: wire.managers,
         max_tasks: if wire.max_tasks == 0 { TASKS } else { wire.max_tasks },
         max_memory: if wire.max_memory_bytes == 0 { MEMORY } else { wire.max_memory_bytes },

@@ -61,6 +61,15 @@ impl Output {
         }
     }
 
+    /// Checks that the command succeeded, and that its warnings contain all these parts.
+    #[track_caller]
+    pub fn warns(&self, parts: &[&str]) {
+        self.ok();
+        for part in parts {
+            assert!(self.stderr.contains(part), "no warning with {part:?}: {self}");
+        }
+    }
+
     /// Checks that the command failed with this exit code, and that its error contains all these
     /// words.
     #[track_caller]

@@ -1,10 +1,12 @@
 //! Each guard against each event. A forbidden connection judges each cell, beside an allowed one.
 
+mod openings;
+mod reach;
 mod site;
 
 use std::process::Stdio;
 
-use site::{File, Setting, Site};
+use site::{Caller, File, Setting, Site};
 use weft_model::access::Guard;
 use weft_tests::{TIMEOUT, eventually, weft_binary};
 
@@ -16,11 +18,12 @@ const LACKS: &str = "not in force";
 /// Begins and ends with a cluster that works.
 type Event = fn(&Site);
 
-const EVENTS: [(&str, Event); 9] = [
+const EVENTS: [(&str, Event); 10] = [
     ("empty value", empty_value),
     ("removal", removal),
     ("rollback", rollback),
     ("rename", rename),
+    ("rollback after a removal", rollback_after_removal),
     ("paused release", paused_release),
     ("one-off task", one_off_task),
     ("stopped daemon", stopped_daemon),
@@ -57,7 +60,7 @@ table! {
 }
 
 fn play(guard: Guard) {
-    let site = Site::new(guard, &weft_binary());
+    let site = Site::new(guard);
     for (name, event) in EVENTS {
         println!("{guard:?} against: {name}");
         site.open();
@@ -68,7 +71,7 @@ fn play(guard: Guard) {
 fn play_with_older(guard: Guard) {
     for release in ["0.3.0", "0.4.0"] {
         println!("{guard:?} against: a node of {release}");
-        let site = Site::new(guard, &program(release));
+        let site = Site::mixed(guard, &weft_binary(), &program(release));
         site.open();
         let closing = site.set(File::CLOSED, "");
         match closing.code {
@@ -88,6 +91,27 @@ fn play_with_older(guard: Guard) {
             site.close();
         }
     }
+}
+
+#[test]
+#[ignore = "soak: builds the old releases"]
+fn a_node_that_cannot_restrict_a_stored_route_does_not_serve_it() {
+    let site = Site::mixed(Guard::Allow, &program("0.4.0"), &program("0.3.0"));
+    site.write(File::CLOSED);
+    site.run(&program("0.4.0"), "stack deploy -q -c stack.yml shop").ok();
+    eventually("n2 is open", TIMEOUT, || {
+        let passed = site.connect(Caller::Stranger);
+        (passed == [false, true]).then_some(()).ok_or(format!("{passed:?}"))
+    });
+
+    let manager = site.lab.host(1);
+    manager.runs(&weft_binary());
+    manager.restart();
+    eventually("only n1 serves, and only the friend", TIMEOUT, || {
+        let passed = [Caller::Friend, Caller::Stranger].map(|caller| site.connect(caller));
+        (passed == [[true, false], [false, false]]).then_some(()).ok_or(format!("{passed:?}"))
+    });
+    assert!(site.admin("top").stdout.contains("does not serve shop.test"));
 }
 
 fn empty_value(site: &Site) {
@@ -133,6 +157,22 @@ fn rollback(site: &Site) {
 fn rename(site: &Site) {
     site.close();
     site.holds_unless(&site.deploy(File { name: "renamed", ..File::CLOSED }, ""), OPENS);
+}
+
+fn rollback_after_removal(site: &Site) {
+    let open = site.admin("stack history -q shop").ok();
+    let open = open.lines().flat_map(str::parse::<u64>).max().expect("a release");
+    site.set(File { version: 2, ..File::CLOSED }, "").ok();
+    site.admin("service rm shop_subject").ok();
+    let back = site.admin(&format!("stack rollback --keep-restrictions shop {open}"));
+    match site.guard {
+        // The limits of users end with their service.
+        Guard::Confinement => drop(back.refused(1, &[OPENS])),
+        _ => {
+            back.ok();
+            eventually("the guard is back", TIMEOUT, || site.verdict());
+        }
+    }
 }
 
 fn paused_release(site: &Site) {

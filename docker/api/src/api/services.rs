@@ -125,8 +125,10 @@ pub async fn update(call: &Call, name: &str) -> Reply {
     match call.query.text("rollback") {
         "" | "none" => {}
         "previous" => {
-            change!(call, services.rollback(RollbackServiceRequest { service })).await?;
-            return reply::json(Changed::default());
+            let answer =
+                change!(call, services.rollback(RollbackServiceRequest { service })).await?;
+            let warnings = answer.service.unwrap_or_default().notices;
+            return reply::json(Changed { id: String::new(), warnings });
         }
         _ => return Err(Error::invalid("invalid rollback: expected previous or none")),
     }

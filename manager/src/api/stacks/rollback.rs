@@ -9,8 +9,8 @@ use weft_manager_controller::{
     volumes::{notices, writers},
 };
 use weft_model::{
-    Command, ServiceId, State, command::UpdateKind, object::StackRelease, secret::SecretKind,
-    spec::ServiceSpec,
+    Command, ServiceId, State, access, command::UpdateKind, object::StackRelease,
+    secret::SecretKind, spec::ServiceSpec,
 };
 use weft_proto::{
     convert::status::{hinted, refused},
@@ -37,9 +37,14 @@ impl Draft {
         };
         let mut specs =
             Vec::from_iter(release.services.iter().filter(|it| !runs_at_once(it)).cloned());
-        for spec in specs.iter_mut().filter(|_| request.keep_restrictions).map(Arc::make_mut) {
-            if let Some(present) = before.service_named(&spec.name) {
-                weft_model::access::keep_restrictions(spec, &present.spec);
+        let is_later = |name: &str| release.services.iter().all(|spec| spec.name != name);
+        let mut kept = Vec::new();
+        for spec in specs.iter_mut().map(Arc::make_mut) {
+            kept.extend(before.leave_moved_routes(spec, &is_later));
+            if let Some(latest) =
+                access::latest_spec(&before, spec).filter(|_| request.keep_restrictions)
+            {
+                kept.extend(access::keep_restrictions(spec, latest));
                 before.keep_confined(spec);
             }
         }
@@ -48,6 +53,23 @@ impl Draft {
         specs.iter().try_for_each(|it| {
             self.restore(it, release, ids).map_err(about("service", &it.name))
         })?;
+        for service in self.state.services().filter(|service| before.service(service.id).is_none())
+        {
+            // No release has taken this, so `compatibility` does not either.
+            if let Some((other, volume)) =
+                writers::twins(&self.state, service).find(|(other, _)| is_later(&other.spec.name))
+            {
+                let other = &other.spec.name;
+                let message =
+                    format!("{} would write volume {volume} beside {other}", service.spec.name);
+                return Err(hinted(
+                    Code::FailedPrecondition,
+                    message,
+                    Some(&format!("weft service rm {other}")),
+                ));
+            }
+            kept.extend(notices::of_service(&self.state, service));
+        }
         if !self.commands.is_empty() || before.stack_releases(stack).last() != Some(release) {
             self.apply_silently(history::record(&before, stack, Some(release.number)))?;
         }
@@ -64,7 +86,7 @@ impl Draft {
         Ok(v1::RollbackStackResponse {
             release: release.number,
             changes: self.changes.clone(),
-            notices: notices.collect(),
+            notices: notices.chain(kept).collect(),
         })
     }
 

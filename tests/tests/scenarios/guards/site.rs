@@ -30,7 +30,7 @@ impl File {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Caller {
+pub enum Caller {
     Friend,
     Stranger,
 }
@@ -43,10 +43,15 @@ pub struct Site {
 }
 
 impl Site {
-    /// The worker runs `program`.
-    pub fn new(guard: Guard, program: &Path) -> Self {
+    pub fn new(guard: Guard) -> Self {
+        Self::mixed(guard, &weft_binary(), &weft_binary())
+    }
+
+    /// Takes the programs of the two nodes.
+    pub fn mixed(guard: Guard, manager: &Path, worker: &Path) -> Self {
         let lab = Lab::new("guards", 2);
-        lab.host(2).runs(program);
+        lab.host(1).runs(manager);
+        lab.host(2).runs(worker);
         lab.hosts().for_each(|host| host.start_with(&["--insecure-registry", REGISTRY]));
         lab.hosts().for_each(|host| host.wait_until_ready());
         lab.found(1, 1);
@@ -196,7 +201,7 @@ impl Site {
     }
 
     /// Tries each task of the subject, or each node for a route.
-    fn connect(&self, caller: Caller) -> Vec<bool> {
+    pub fn connect(&self, caller: Caller) -> Vec<bool> {
         let is_friend = caller == Caller::Friend;
         let subjects = || self.containers("shop_(subject|renamed)").into_iter();
         let reaches = |pid: u32, to: &str| {

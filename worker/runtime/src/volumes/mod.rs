@@ -45,7 +45,9 @@ const RECORD: &str = "volume.json";
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("it belongs to no stack or to another, or has options, and so is closed to users")]
+    #[error(
+        "it belongs to no stack or to another, or has options, and so is closed to users without the right --use volume/NAME"
+    )]
     Foreign,
     #[error(transparent)]
     Invalid(#[from] Invalid),

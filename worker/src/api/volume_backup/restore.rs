@@ -63,6 +63,13 @@ async fn replace(
         blocking(unpack).await?.map_err(|error| status(&error, WITHOUT_SPACE))?;
     // It would let `volume prune` remove the volume.
     labels.remove(volumes::ANONYMOUS);
+    // A copy for another stack does not belong to that of the original.
+    if name != origin
+        && weft_model::stack::name(&labels)
+            .is_some_and(|stack| !name.starts_with(&format!("{stack}_")))
+    {
+        labels.remove(weft_model::stack::NAMESPACE);
+    }
     let _held = sources.embedded()?.hold_starts(&name).await;
     check_unused(sources, &name).await?;
     let mark = volumes::bound(&sources.assigned.borrow().1).remove(&name);
