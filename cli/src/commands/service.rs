@@ -90,7 +90,9 @@ async fn create(client: &Client, args: &ServiceCreateArgs, context: &mut Context
     warn_of_unused(&spec, context)?;
     let image = pin::image_of(&spec);
     let missing = pin::Missing::of(&spec, args.wait.detach);
-    pin::resolve(client, &what, image, args.settings.pin, missing, context).await?.apply(&mut spec);
+    pin::resolve(client, &what, image, "", args.settings.pin, missing, context)
+        .await?
+        .apply(&mut spec);
     unnamed_volumes::of_specs(client, std::slice::from_ref(&spec), context).await?;
     notices::release(context)?;
     if spec.max_error_ratio.is_some() || spec.rules.is_some() {
@@ -448,7 +450,7 @@ async fn pin_update(
         let what = what("service update", &args.service);
         let spec = get(client, "service update", &args.service).await?.spec.unwrap_or_default();
         let missing = pin::Missing::of(&spec, args.wait.detach);
-        return pin::resolve(client, &what, image, flags, missing, context).await;
+        return pin::resolve(client, &what, image, &spec.name, flags, missing, context).await;
     }
     if flags.with_registry_auth {
         let spec = get(client, "service update", &args.service).await?.spec.unwrap_or_default();

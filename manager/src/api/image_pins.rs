@@ -34,11 +34,27 @@ impl ServiceImageService for Api {
             return Ok(Response::new(v1::ResolveImageResponse::default()));
         }
         spec.check().map_err(|error| invalid(&error))?;
+        // The build of a user moves no tag, so the nodes have an older image under that name, or none.
+        let state = manager.view();
+        let present = state.service_named(&request.service).map(|service| &service.spec);
+        let built = present
+            .filter(|present| {
+                present.container.is_confined() && present.container.image == spec.image
+            })
+            .and_then(|present| {
+                Some((
+                    pin::pin(&present.container)?,
+                    format!("using the image of service {}", present.name),
+                ))
+            });
         let (pin, warning, missing) = match in_registry(&manager, request).await {
             Ok(pin) => (Some(pin), String::new(), false),
             Err(status) if status.code() == Code::InvalidArgument => return Err(status),
             Err(status) => {
-                let (pin, instead, is_on_a_node) = in_cluster(&manager, &spec.image).await?;
+                let (pin, instead, is_on_a_node) = match built {
+                    Some((pin, instead)) => (Some(pin), instead, true),
+                    None => in_cluster(&manager, &spec.image).await?,
+                };
                 let missing = status.code() == Code::NotFound && !is_on_a_node;
                 (pin, format!("image {}: {}; {instead}", spec.image, status.message()), missing)
             }
@@ -92,7 +108,7 @@ async fn in_cluster(
 ) -> Result<(Option<v1::ImagePin>, String, bool), Status> {
     let (state, own) = (manager.view(), manager.node());
     let lookup = |mut client: Client| {
-        let request = v1::ResolveImageRequest { image: image.to_owned(), credentials: None };
+        let request = v1::ResolveImageRequest { image: image.to_owned(), ..Default::default() };
         async move { client.resolve_local(request).await }
     };
     let mut found = ask_nodes(manager, |_| manager.grant().is_none(), lookup).await;

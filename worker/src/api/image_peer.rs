@@ -65,7 +65,7 @@ impl ImagePeerService for ImagePeerApi {
         &self,
         request: Request<v1::ResolveImageRequest>,
     ) -> Reply<v1::ImagePin> {
-        let v1::ResolveImageRequest { image, credentials } = request.into_inner();
+        let v1::ResolveImageRequest { image, credentials, .. } = request.into_inner();
         let lookup = self.0.pin_remote(image, credentials.and_then(credentials_of));
         let late = |_| Status::deadline_exceeded("the registry does not answer");
         timeout(LOOKUP, lookup).await.map_err(late)?.map(Response::new).map_err(image_status)

@@ -57,6 +57,7 @@ pub async fn resolve(
     client: &Client,
     what: &str,
     image: &str,
+    service: &str,
     args: PinArgs,
     missing: Missing,
     context: &mut Context<'_>,
@@ -70,7 +71,11 @@ pub async fn resolve(
     if args.no_resolve_image {
         return Ok(Pinned { pin: Some(v1::ImagePin::default()), credentials });
     }
-    let request = v1::ResolveImageRequest { image: image.to_owned(), credentials: own };
+    let request = v1::ResolveImageRequest {
+        image: image.to_owned(),
+        credentials: own,
+        service: service.to_owned(),
+    };
     let answer = retry!(client, service_images.resolve(request));
     let answer = match answer.await {
         // Release 0.1.0 says why it refuses the image when it gets the spec.

@@ -185,11 +185,19 @@ pub(super) async fn pin_images(
         };
         let args = PinArgs { no_resolve_image, with_registry_auth: flags.with_registry_auth };
         let missing = pin::Missing::of(spec, flags.wait.detach);
-        let pinned = match pins.entry((image.clone(), no_resolve_image, missing)) {
+        // Only the service of a user may get another answer than the others.
+        let container =
+            before.get(&spec.name).and_then(|old| old.spec.as_ref()?.container.as_ref());
+        let has_own = container.is_some_and(|old| {
+            old.labels.contains_key(weft_model::team::CONFINED)
+                && old.image_pin.as_ref().is_some_and(|pin| pin.digest.is_empty())
+        });
+        let service = if has_own { spec.name.clone() } else { String::new() };
+        let pinned = match pins.entry((image.clone(), service.clone(), no_resolve_image, missing)) {
             Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(new) => {
-                new.insert(pin::resolve(client, &image, &image, args, missing, context).await?)
-            }
+            Entry::Vacant(new) => new.insert(
+                pin::resolve(client, &image, &image, &service, args, missing, context).await?,
+            ),
         };
         // Without a pin in the request, a service keeps its own.
         pinned.pin.take_if(|_| no_resolve_image);

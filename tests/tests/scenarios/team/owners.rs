@@ -158,3 +158,53 @@ fn one_file_means_the_same_to_a_key_and_an_administrator() {
     user.cli("events").refused(1, &["lacks the right --admin"]);
     user.cli("exec shop_db true").refused(125, &["weft user update ci --exec"]);
 }
+
+#[test]
+fn a_right_that_was_taken_away_does_not_stay_with_the_service() {
+    let (lab, _registry, image) = cluster("revoked-right");
+    let admin = Deployer::new(&lab, &image, "boss --admin");
+    admin.cli("secret create token /etc/hostname").ok();
+    let user = Deployer::new(&lab, &image, "ci --managers --deploy shop --use secret/token");
+    let file = |version: u32| {
+        json!({
+            "services": { "web": { "secrets": ["token"], "environment": { "VERSION": version } } },
+            "secrets": { "token": { "external": true } },
+        })
+    };
+    user.deploy("shop", file(1)).ok();
+    admin
+        .cli("user update ci --replace --managers --deploy shop")
+        .warns(&["shop_web keeps secret/token"]);
+    eventually("the audit has it", TIMEOUT, || {
+        admin.cli("audit --format json").has("-use secret/token")
+    });
+    user.deploy("shop", file(2)).refused(1, &["secret/token"]);
+
+    admin.cli("user update ci --replace --read blog").ok();
+    admin.cli("user update ci --replace --managers --deploy shop").ok();
+    user.deploy("shop", file(2)).refused(1, &["secret/token"]);
+    user.deploy("shop", json!({ "services": { "web": {} } })).ok();
+    user.cli("stack rollback shop").refused(1, &["token"]);
+}
+
+#[test]
+fn the_build_of_a_user_stays_and_another_user_may_build_the_same() {
+    let lab = Lab::new("user-builds", 1);
+    let laptop = crate::contexts::laptop_of(&lab);
+    let _ca = laptop.prepare_shop(&lab, &[]);
+    laptop
+        .sh("weft context use c1; weft cluster init; cd shop
+        echo 'services: {web: {build: ., image: 10.99.0.254:5000/site}}' >shop.yml
+        weft stack deploy -q --build -c shop.yml shop
+        echo new >index.html
+        for stack in shop blog; do
+          key=$(weft user add ci-$stack --key --managers --deploy $stack)
+          WEFT_KEY=$key weft stack deploy -q --build -c shop.yml $stack
+        done
+        weft stack deploy -q -c shop.yml shop")
+        .ok();
+    for service in ["shop_web", "blog_web"] {
+        let page = laptop.sh(&format!("weft exec {service} cat /usr/share/nginx/html/index.html"));
+        assert_eq!(page.ok(), "new");
+    }
+}
