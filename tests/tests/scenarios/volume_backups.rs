@@ -197,3 +197,20 @@ fn whoever_names_a_volume_on_the_wrong_node_is_told_where_it_is() {
     shows(&lab, "weft node ls -f name=n2 --format '{{.Status}}' | sort | xargs", "Down Ready");
     sh("weft volume restore data good.tar --node n2").prints(&["Restored data on n2"]);
 }
+
+#[test]
+fn nightly_backup_saves_the_own_volume_of_a_node_also_when_it_has_become_empty() {
+    let lab = Lab::cluster("backups-nightly", 1, 1);
+    let sh = |script: &str| shell(&lab, 1, script);
+    sh("weft service create -q --name agent --mode global --mount src=spool,dst=/s \
+        -e 'NODE={{.Node.Hostname}}' $IMAGE sh -c 'touch /s/of-$NODE; sleep 9999'")
+    .ok();
+    sh("weft volume backup spool -o spool.tar; tar tf spool.tar").prints(&["of-n1"]);
+
+    lab.host(1).container("agent").sh("rm /s/of-n1").ok();
+    for _night in 0..2 {
+        sh("weft volume backup spool -o spool.tar").ok();
+    }
+    assert!(!sh("tar tf spool.tar").ok().contains("of-n"));
+    sh("tar tf spool.tar.before-empty").prints(&["of-n1"]);
+}

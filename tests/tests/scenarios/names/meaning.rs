@@ -194,3 +194,19 @@ fn inspect_names_the_networks_host_and_none() {
         assert_eq!(shown["NetworkSettings"]["Networks"][network]["NetworkID"], id.as_str());
     }
 }
+
+#[test]
+fn name_of_a_node_leads_to_the_lan_beside_a_task_of_that_name() {
+    let lab = Lab::cluster("names-of-nodes", 1, 0);
+    let host = lab.host(1);
+    let _server = lab.name_server(STRANGER, &lab.dir().join("asked"));
+    host.resolvers("nameserver 10.99.0.254\nsearch lan.example\n");
+    lab.network("shop", "10.20.0.0/24");
+    lab.serve("agent", &words("--network shop --mode global --hostname {{.Node.Hostname}}"));
+    lab.serve("app", &words("--network shop"));
+    let app = host.container("app");
+    app.pings("agent");
+    let found = app
+        .eventually("the name is found", 30, |app| address_of(app, "n1").ok_or_else(String::new));
+    assert_eq!(found, STRANGER);
+}
