@@ -43,7 +43,7 @@ pub(crate) fn encode(fields: &[Field]) -> Vec<u8> {
             Field::V4(address) => bytes.extend(address.octets()),
             Field::V6(address) => bytes.extend(address.octets()),
             Field::Mac(mac) => bytes.extend(mac.0),
-            Field::Port(port) => bytes.extend(port.to_be_bytes()),
+            Field::Port(port) | Field::Ports(port, _) => bytes.extend(port.to_be_bytes()),
             Field::Protocol(number) => bytes.push(*number),
             Field::Number(number) => bytes.extend(number.to_ne_bytes()),
             Field::Word(word) => bytes.extend(word),
@@ -152,6 +152,10 @@ fn parse(set: Set, element: &[u8]) -> Option<Element> {
             if let Some((first, last)) = field.address().zip(last.address()) {
                 let mut prefixes = std::iter::successors(Some(IpNet::from(first)), IpNet::supernet);
                 *field = Field::Range(prefixes.find(|it| it.contains(&last))?);
+            } else if let (&Field::Port(first @ 1..), Field::Port(last)) = (&*field, last)
+                && first < last
+            {
+                *field = Field::Ports(first, last);
             }
         }
     }
@@ -181,6 +185,7 @@ fn write_ranges(list: &mut Message, key: &[Field]) {
         Field::Range(net) => net.broadcast().into(),
         Field::Protocol(0) => Field::Protocol(u8::MAX),
         Field::Port(0) => Field::Port(u16::MAX),
+        Field::Ports(_, last) => Field::Port(*last),
         single => single.clone(),
     }));
     list.nest(NFTA_LIST_ELEM, |item| {
@@ -230,6 +235,28 @@ fn write_end(list: &mut Message, net: Ipv4Net) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kernel::netns;
+    use crate::kernel::nft::{ruleset, sets::Table, skeleton, transaction};
+
+    #[test]
+    fn ranges_are_read_back_from_the_kernel() {
+        let ports = [(0, Field::Port(0)), (6, Field::Port(80)), (17, Field::Ports(8000, 8099))];
+        let elements = ports.map(|(protocol, ports)| {
+            let range = |text: &str| Field::Range(text.parse().unwrap());
+            let from = range(&format!("10.0.0.{protocol}/32"));
+            let key = vec![from, range("192.0.2.0/24"), Field::Protocol(protocol), ports];
+            Element { set: Set::OpenNodes4, key, value: Vec::new() }
+        });
+        let mut messages =
+            ruleset::install(Table::Host, &skeleton::load().unwrap()[&Table::Host], None);
+        messages.extend(change(NFT_MSG_NEWSETELEM, Set::OpenNodes4, &elements.each_ref()));
+        let found = netns::in_new_namespace(move || {
+            let mut socket = Socket::open(libc::NETLINK_NETFILTER)?;
+            transaction::send(&mut socket, messages)?;
+            dump(&mut socket, Set::OpenNodes4)
+        });
+        assert_eq!(found.unwrap(), elements);
+    }
 
     #[test]
     fn concatenations_are_padded_and_read_back() {

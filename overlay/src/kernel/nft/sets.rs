@@ -77,6 +77,8 @@ pub enum Field {
     /// The addresses of a prefix, in a key of several fields. In such a key, a protocol or port of 0 stands
     /// for all. The keys of one set must not overlap.
     Range(IpNet),
+    /// The first and the last of several ports, in such a key.
+    Ports(u16, u16),
 }
 
 impl Field {
@@ -258,6 +260,18 @@ sets! {
     OpenOutside4 = Host "open_outside4" [V4 V4 Protocol Port] => [];
     /// The same, IPv6.
     OpenOutside6 = Host "open_outside6" [V6 V6 Protocol Port] => [];
+    /// Such a task, and a range of other machines whose ports are all open to it.
+    OpenPrefixes4 = Host "open_prefixes4" [V4 V4] => [];
+    /// The same, IPv6.
+    OpenPrefixes6 = Host "open_prefixes6" [V6 V6] => [];
+    /// Such a task, and a single address of any kind whose ports are all open to it.
+    OpenAddresses4 = Host "open_addresses4" [V4 V4] => [];
+    /// The same, IPv6.
+    OpenAddresses6 = Host "open_addresses6" [V6 V6] => [];
+    /// The same for one port.
+    OpenAddressPorts4 = Host "open_address_ports4" [V4 V4 Protocol Port] => [];
+    /// The same, IPv6.
+    OpenAddressPorts6 = Host "open_address_ports6" [V6 V6 Protocol Port] => [];
     /// Such a task, and an address that it got for an allowed name.
     Resolved4 = Host "resolved4" [V4 V4] => [];
     /// The same, IPv6.
@@ -430,6 +444,7 @@ impl fmt::Display for Field {
             Field::Vni(vni) => write!(f, "{vni:#08x}"),
             Field::Prefix(net) => write!(f, "{net}"),
             Field::Range(net) => write!(f, "{net}"),
+            Field::Ports(first, last) => write!(f, "{first}-{last}"),
         }
     }
 }
