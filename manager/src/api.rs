@@ -128,6 +128,14 @@ impl Api {
     }
 }
 
+impl Manager {
+    /// Returns the manager for the present call: it checks the caller's rights, and audits the changes.
+    #[must_use]
+    pub fn for_caller(&self) -> Self {
+        self.acting_for(crate::gate::ACTOR.try_with(Clone::clone).ok().flatten())
+    }
+}
+
 pub(crate) fn caller_of<T>(request: &Request<T>) -> Result<&Caller, Status> {
     // Without the authorization layer every call is refused.
     request

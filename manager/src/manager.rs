@@ -223,12 +223,6 @@ impl Manager {
         self.seen(self.core.store.view())
     }
 
-    /// Returns the manager for the present call: it checks the caller's rights, and audits the changes.
-    #[must_use]
-    pub fn for_caller(&self) -> Self {
-        self.acting_for(crate::gate::ACTOR.try_with(Clone::clone).ok().flatten())
-    }
-
     pub(crate) fn acting_for(&self, actor: Option<Arc<Actor>>) -> Self {
         Self { actor, ..self.clone() }
     }
