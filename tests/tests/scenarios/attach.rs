@@ -281,7 +281,12 @@ fn daemon_crash_during_attach_leaves_it_complete_or_undone() {
     let host = lab.host(2);
     let external = ExternalNetns::new(host, "one");
     let (mut complete, mut undone) = (0, 0);
-    for (index, moment) in MOMENTS.iter().enumerate() {
+    // A slow machine needs later crashes to complete an attachment.
+    let later = [1_000, 2_000, 4_000, 8_000, 16_000];
+    for (index, moment) in MOMENTS.iter().chain(&later).enumerate() {
+        if index >= MOMENTS.len() && complete > 0 {
+            break;
+        }
         let name = format!("probe{index}");
         let argv = host.weft_argv(
             &external.argv("shop", &name, &[]).iter().map(String::as_str).collect::<Vec<_>>(),
