@@ -78,7 +78,7 @@ pub struct Grant {
     pub max_tasks: u32,
     /// Bytes of a task.
     pub max_memory: u64,
-    /// What services still had when the user lost the right to it, as `KIND/NAME`. Unlike what an
+    /// Objects that services still used when the user lost the right, as `KIND/NAME`. Unlike what an
     /// administrator has given to a service, it may not stay.
     #[serde(default, skip_serializing_if = "is_default")]
     pub revoked: BTreeSet<String>,

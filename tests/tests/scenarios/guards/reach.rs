@@ -1,4 +1,4 @@
-//! What rules cover: all addresses of a node, and a task until it has stopped.
+//! The scope of rules: all addresses of a node, and a task until it has stopped.
 
 use weft_tests::{Lab, TIMEOUT, eventually};
 
