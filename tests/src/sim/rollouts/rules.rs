@@ -6,7 +6,7 @@ use std::{
 };
 
 use weft_model::{
-    Command, Desired, Service, ServiceId, Task, TaskState,
+    Command, Desired, Node, Service, ServiceId, Task, TaskState,
     object::{NodeState, Slot},
     spec::{Availability, FailureAction, UpdateOrder},
 };
@@ -32,6 +32,7 @@ impl World {
         let emptied = std::mem::take(&mut self.rules.emptied);
         self.rules.emptied =
             emptied.into_iter().filter(|slot| self.is_still_empty(*slot)).collect();
+        self.forget_slots_of_excluded_nodes();
         if let Command::SetUpdateStatus { id, status, .. } = command {
             self.event("update", format!("{:.2} {}", id.short(), status.message));
         }
@@ -39,10 +40,7 @@ impl World {
         let Some(task) = self.state.task(*task).filter(|it| it.is_live()).cloned() else { return };
         let Some(service) = self.state.service(task.service).cloned() else { return };
         self.event("stop", format!("{} {desired:?}", describe(&task)));
-        // A drain removes the slot of a global service, as scaling down does that of a replica.
-        let is_drained = matches!(task.slot, Slot::Node(id)
-            if self.state.node(id).is_some_and(|it| it.spec.availability == Availability::Drain));
-        if is_drained || (*desired == Desired::Remove && task.node.is_some()) {
+        if *desired == Desired::Remove && task.node.is_some() {
             // The rest of the service needs a new first batch.
             let own = self.rules.spoiled.iter_mut().filter(|((id, _), _)| *id == service.id);
             own.for_each(|(_, slots)| slots.retain(|slot| *slot != task.slot));
@@ -56,6 +54,18 @@ impl World {
         };
         if let Err(why) = checked {
             self.violated(format!("{} is stopped: {why}", describe(&task)));
+        }
+    }
+
+    /// A global service has no slot on a node that may not run it. If that slot was the first batch
+    /// of a release, the release can no longer fail there, and needs another first batch.
+    fn forget_slots_of_excluded_nodes(&mut self) {
+        for ((id, _), slots) in &mut self.rules.spoiled {
+            let Some(service) = self.state.service(*id) else { continue };
+            slots.retain(|slot| {
+                let Slot::Node(node) = slot else { return true };
+                !self.state.node(*node).is_some_and(|node| excludes(service, node))
+            });
         }
     }
 
@@ -219,10 +229,7 @@ impl World {
     }
 
     fn is_excluded(&self, service: &Service, task: &Task) -> bool {
-        task.node.and_then(|node| self.state.node(node)).is_some_and(|node| {
-            node.spec.availability == Availability::Drain
-                || !service.spec.placement.constraints.iter().all(|it| it.allows(node))
-        })
+        task.node.and_then(|node| self.state.node(node)).is_some_and(|node| excludes(service, node))
     }
 
     fn live(&self, service: ServiceId, slot: Slot) -> impl Iterator<Item = &Arc<Task>> {
@@ -240,4 +247,9 @@ impl World {
                     && task.node.is_none_or(|node| !self.hosts.is_out(node))
             })
     }
+}
+
+fn excludes(service: &Service, node: &Node) -> bool {
+    node.spec.availability == Availability::Drain
+        || !service.spec.placement.constraints.iter().all(|constraint| constraint.allows(node))
 }
