@@ -47,6 +47,8 @@ python3 -c 'import venv, ensurepip' 2>/dev/null || missing+=(python3-venv)
 [ "$what" != lab ] || /usr/bin/python3 -c 'import dbus, gi, nftables' 2>/dev/null ||
   missing+=(python3-dbus python3-gi python3-nftables)
 [ "$what" != lab ] || [ -e /etc/protocols ] || missing+=(netbase)
+# The VMs run Debian, whose keys Ubuntu does not have by default.
+[ "$what" != lab ] || [ -e /usr/share/keyrings/debian-archive-keyring.gpg ] || missing+=(debian-archive-keyring)
 [ -e /etc/ssl/certs/ca-certificates.crt ] || missing+=(ca-certificates)
 
 root=(env DEBIAN_FRONTEND=noninteractive)

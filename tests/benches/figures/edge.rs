@@ -30,7 +30,7 @@ const TIMEOUT: &str = "--timeout=10s";
 /// Each with a full handshake of TLS 1.3. wrk would resume sessions with some of the proxies.
 const CONNECTIONS: u32 = 500;
 const CURL: &str = "curl -fsk --noproxy '*' --http1.1 --tlsv1.3 --no-sessionid -HConnection:close";
-const NGINX: &str = "/usr/local/lib/weft-tests/servers/usr/sbin/nginx -e stderr -p . -c";
+const NGINX_FLAGS: &str = "-e stderr -p . -c";
 const NGINX_PROXY: &str =
     "upstream app { server 127.0.0.1:8080; keepalive 200; keepalive_requests 1000000; }
 server {
@@ -99,12 +99,12 @@ impl Drop for Running {
 pub fn run(bench: &Bench) {
     let lab = &Lab::new("bench-edge", 1);
     let (host, config) = (lab.host(1), prepare(lab));
-    let _nginx = start(lab, &format!("{NGINX} nginx.conf"));
+    let _nginx = start(lab, &format!("{} {NGINX_FLAGS} nginx.conf", weft_tests::nginx()));
     let edge = format!("{} {EDGE}", image::release().display());
     let mut proxies = vec![("Weft", edge.clone())];
     if bench.with_peer() {
         let peers = image::built().with_file_name("peers/proxies/bin").display().to_string();
-        proxies.push(("nginx", format!("{NGINX} proxy.conf")));
+        proxies.push(("nginx", format!("{} {NGINX_FLAGS} proxy.conf", weft_tests::nginx())));
         proxies.push(("HAProxy", "haproxy -f haproxy.cfg".to_owned()));
         proxies.push(("Caddy", format!("{peers}/caddy run")));
         proxies.push(("Traefik", format!("{peers}/traefik {TRAEFIK}")));

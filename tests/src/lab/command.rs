@@ -1,6 +1,9 @@
 //! Completed commands with their output.
 
-use std::{path::PathBuf, process::Command};
+use std::{
+    path::{Path, PathBuf},
+    process::Command,
+};
 
 #[derive(Debug, Clone)]
 pub struct Output {
@@ -118,6 +121,14 @@ pub fn python(modules: &str) -> &'static str {
         "{PYTHON} cannot import {modules}: {said:?}\nhint: deploy/setup.sh lab"
     );
     PYTHON
+}
+
+/// Returns the path of nginx. `deploy/setup.sh` unpacks it only if the machine has none.
+pub fn nginx() -> &'static str {
+    ["/usr/local/lib/weft-tests/servers/usr/sbin/nginx", "/usr/sbin/nginx"]
+        .into_iter()
+        .find(|path| Path::new(path).exists())
+        .expect("nginx is missing: deploy/setup.sh lab")
 }
 
 /// Returns the path of a program of this workspace, which is built with the tests.

@@ -12,7 +12,6 @@ use weft_tests::{Lab, Output, Pebble, TIMEOUT, eventually};
 
 use crate::publish::{weft, words};
 
-const NGINX: &str = "/usr/local/lib/weft-tests/servers/usr/sbin/nginx";
 /// Answers with its first argument and the client's address, on the port in `PORT` or on 80.
 const WEB: &str = r#"cat >/tmp/conf <<END
 daemon off; master_process off; user root root; pid /tmp/pid; events {}
@@ -30,7 +29,7 @@ const NINETY_DAYS: u64 = 90 * 24 * 3600;
 
 /// Gives the cluster an authority, and the lab's image the script `/web`.
 fn prepare(lab: &Lab, lifetime: u64) -> Pebble<'_> {
-    let root = lab.add_program(NGINX, "nginx");
+    let root = lab.add_program(weft_tests::nginx(), "nginx");
     fs::write(root.join("web"), WEB).expect("the image is writable");
     fs::write(root.join("etc/group"), "root:x:0:\n").expect("the image is writable");
     let ca = lab.pebble(lifetime);
