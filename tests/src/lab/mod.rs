@@ -81,7 +81,8 @@ impl Lab {
     /// Like [`Self::new`], and starts all daemons.
     pub fn started(name: &str, count: usize) -> Self {
         let lab = Self::new(name, count);
-        lab.hosts().for_each(Host::start);
+        lab.hosts().for_each(|host| host.start_with(&[]));
+        lab.hosts().for_each(Host::wait_until_ready);
         lab
     }
 
