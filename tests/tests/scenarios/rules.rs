@@ -182,7 +182,11 @@ fn no_packet_passes_at_the_start_with_full_sets_without_the_daemon_or_after_remo
         })
     };
     scan();
-    assert!(weft(&lab, "flows --denied").stderr.contains("more flows than it can record"));
+    // A busy node may need longer for its full sets than the managers wait for its answer.
+    eventually("the node reports the overflow", TIMEOUT, || {
+        let warnings = weft(&lab, "flows --denied").stderr;
+        warnings.contains("more flows than it can record").then_some(()).ok_or(warnings)
+    });
     lab.host(2).kill9();
     scan();
     lab.host(2).start();
