@@ -8,6 +8,7 @@ cd "$(dirname "$0")/.."
 
 # A part has the tests that its filter selects, and no earlier one.
 parts=(
+  'guards test(/^guards::.*holds_or_the_user_is_told/)'
   'upgrades test(/^(upgrade|promise|cluster_upgrade|guards)::/)'
   'seeds binary(simulation)'
   'operator binary(storm) & test(/^operator::/)'
@@ -40,7 +41,7 @@ code=0
 for name; do
   echo "part: $name"
   case $name in
-    # These tests are in `make test` too, and do more rounds here.
+    # Some of these tests are in `make test` too, and do more rounds here.
     seeds | containers | traffic) ignored=all ;;
     *) ignored=only ;;
   esac

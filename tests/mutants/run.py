@@ -14,7 +14,7 @@ import tomllib
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-# The seeds of `make test`.
+# The seeds of the simulation without WEFT_SOAK.
 SEEDS = range(1, 51)
 
 

@@ -55,6 +55,7 @@ fn settled(host: &Host) -> Snapshot {
 }
 
 #[test]
+#[ignore = "soak: runs hundreds of containers"]
 fn many_containers_leave_nothing_and_do_not_grow_the_daemon() {
     let lab = Lab::alone("soak", 1);
     let host = lab.host(1);

@@ -4,12 +4,12 @@
 
 use std::process::{Command, Stdio};
 
-/// Seeds in a normal run.
+/// Seeds without `WEFT_SOAK`.
 const SEEDS: u64 = 50;
 /// Seeds in a soak.
 const SOAK: u64 = 1_000;
 /// Seeds in which a node or a task fails at a rare moment of a replacement.
-const RARE_ROLLOUTS: [u64; 6] = [119, 274, 429, 537, 593, 961];
+const RARE_ROLLOUTS: [u64; 8] = [119, 274, 429, 537, 593, 961, 1318, 1425];
 /// Tests that share the seeds.
 const BATCHES: u64 = 5;
 /// Lines of a failed run that are shown.
@@ -143,21 +143,25 @@ fn invariants_hold_1() {
 }
 
 #[test]
+#[ignore = "soak: further seeds"]
 fn invariants_hold_2() {
     batch(1);
 }
 
 #[test]
+#[ignore = "soak: further seeds"]
 fn invariants_hold_3() {
     batch(2);
 }
 
 #[test]
+#[ignore = "soak: further seeds"]
 fn invariants_hold_4() {
     batch(3);
 }
 
 #[test]
+#[ignore = "soak: further seeds"]
 fn invariants_hold_5() {
     batch(4);
 }
@@ -182,6 +186,7 @@ fn rollouts_keep_the_rules() {
 }
 
 #[test]
+#[ignore = "soak: runs a seed twice"]
 fn runs_with_the_same_seed_are_identical() {
     let seed = 4;
     let ((first, _), (second, _)) = (run(seed), run(seed));

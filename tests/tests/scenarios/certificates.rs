@@ -51,6 +51,7 @@ fn container_ids(lab: &Lab) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "soak: waits for the recovery of each node"]
 fn cluster_recovers_after_all_certificates_have_expired() {
     let lab = cluster("all-off");
     lab.network("shop", "10.20.0.0/24");

@@ -49,6 +49,7 @@ fn spreads_image(lab: &Lab, from: usize, tasks: usize, flags: &str) {
 }
 
 #[test]
+#[ignore = "soak: repeats its calls on each manager"]
 fn workers_behind_nat_are_called_through_every_manager() {
     let lab = Lab::new("closed", 4);
     let homes = [3, 4].map(|n| lab.site(n));

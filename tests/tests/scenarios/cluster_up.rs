@@ -25,6 +25,7 @@ fn assert_empty(lab: &Lab) {
 }
 
 #[test]
+#[ignore = "soak: sends the program through ssh several times"]
 fn forms_a_cluster_and_adds_a_host() {
     let lab = Lab::new("up", 3);
     let laptop = lab.servers();
@@ -63,6 +64,7 @@ fn forms_a_cluster_and_adds_a_host() {
 }
 
 #[test]
+#[ignore = "soak: repeats the command through ssh"]
 fn one_bad_host_leaves_all_unchanged() {
     let lab = Lab::new("up-refused", 2);
     let (laptop, bad) = (lab.servers(), lab.host(2));

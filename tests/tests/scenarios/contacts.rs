@@ -91,6 +91,7 @@ fn one_command_reunites_moved_managers_and_a_closed_worker_follows_their_name() 
 }
 
 #[test]
+#[ignore = "soak: replaces all managers"]
 fn manager_that_was_away_while_all_others_were_replaced_reconnects() {
     let lab = Lab::cluster("replaced", 3, 2);
     [3, 5].into_iter().for_each(|n| lab.host(n).kill9());

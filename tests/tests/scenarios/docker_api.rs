@@ -82,6 +82,7 @@ fn compose_and_docker_py_work() {
 }
 
 #[test]
+#[ignore = "soak: waits for the discovery of Prometheus"]
 fn stack_is_deployed_and_discovered_by_prometheus() {
     run_script("docker_api/swarm", 2);
 }

@@ -78,6 +78,7 @@ impl Drop for KillOnDrop {
 }
 
 #[test]
+#[ignore = "soak: waits for several recoveries"]
 fn faults_of_a_cluster_are_reported_and_fixed() {
     let lab = lab("doctor");
     let _names = lab.name_server("192.0.2.1", &lab.dir().join("names"));

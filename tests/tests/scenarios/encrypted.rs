@@ -389,6 +389,7 @@ fn key_rotation_under_load_loses_no_packets() {
 const MOMENTS: [u64; 6] = [0, 15, 30, 50, 70, 100];
 
 #[test]
+#[ignore = "soak: crashes the daemons many times"]
 fn key_rotation_survives_daemon_crashes() {
     let lab = lab("enc-rotate-kill", 2);
     all_reach_all(&lab, 2);
@@ -450,6 +451,7 @@ fn behind_a_router(lab: &Lab) {
 }
 
 #[test]
+#[ignore = "soak: waits for the timers of NAT and WireGuard"]
 fn node_behind_nat_is_reachable_after_a_long_silence() {
     let lab = Lab::new("enc-nat", 2);
     behind_a_router(&lab);

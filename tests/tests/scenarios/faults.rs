@@ -170,6 +170,7 @@ fn faults_follow_services_and_end_on_time() {
 }
 
 #[test]
+#[ignore = "soak: waits for the renewal of a fault"]
 fn partition_of_nodes_is_renewed_and_removed_from_the_side_that_is_cut_off() {
     let lab = Lab::new("faults-nodes", 3);
     // The next leader's clock is beyond the end of each fault.

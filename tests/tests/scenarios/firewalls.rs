@@ -155,6 +155,7 @@ fn service_on_both_hosts(lab: &Lab) -> impl Fn() {
 }
 
 #[test]
+#[ignore = "soak: firewalld takes seconds for each command"]
 fn cluster_works_behind_firewalld_with_default_settings() {
     let lab = Lab::new("firewalld", 2);
     let _outside =

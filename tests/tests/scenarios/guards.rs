@@ -33,10 +33,11 @@ const EVENTS: [(&str, Event); 10] = [
 
 /// Makes the tests of each guard. It does not compile if one is left out.
 macro_rules! table {
-    ($($module:ident: $guard:ident,)*) => {
+    ($($(#[$class:meta])? $module:ident: $guard:ident,)*) => {
         const _: fn(Guard) = |guard| match guard { $(Guard::$guard => ()),* };
         $(mod $module {
             #[test]
+            $(#[$class])?
             fn holds_or_the_user_is_told() {
                 super::play(super::Guard::$guard);
             }
@@ -51,11 +52,16 @@ macro_rules! table {
 }
 
 table! {
-    accept: Accept,
-    egress: Egress,
-    policy: Policy,
-    confinement: Confinement,
     allow: Allow,
+    #[ignore = "soak: each guard takes minutes"]
+    egress: Egress,
+    #[ignore = "soak: each guard takes minutes"]
+    accept: Accept,
+    #[ignore = "soak: each guard takes minutes"]
+    policy: Policy,
+    #[ignore = "soak: each guard takes minutes"]
+    confinement: Confinement,
+    #[ignore = "soak: each guard takes minutes"]
     password: Password,
 }
 

@@ -171,6 +171,7 @@ fn removed_node_stops_its_tasks_and_releases_their_addresses() {
 }
 
 #[test]
+#[ignore = "soak: waits until the addresses are released"]
 fn forced_removal_releases_the_addresses_of_an_unreachable_node() {
     let (lab, _) = removed_while_cut_off("forced");
     lab.host(1).cli("node rm n3").refused(1, &["n3"]);

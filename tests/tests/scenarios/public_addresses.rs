@@ -69,6 +69,7 @@ fn nodes(lab: &Lab) -> usize {
 }
 
 #[test]
+#[ignore = "soak: takes minutes on four hosts"]
 fn managers_and_workers_of_two_clouds_form_one_cluster() {
     let lab = Lab::new("clouds", 4);
     let _first = cloud(&lab, &[(1, FIRST), (2, SECOND)]);

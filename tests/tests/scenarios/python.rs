@@ -37,6 +37,7 @@ fn package_from_a_git_url_passes_its_tests() {
 }
 
 #[test]
+#[ignore = "soak: builds a wheel, and runs a cluster of etcd"]
 fn guide_with_etcd_passes_with_the_package_from_a_wheel() {
     let user = User::new();
     user.sh(&format!(

@@ -248,6 +248,7 @@ const CRASH_INTERVAL: Duration = Duration::from_millis(70);
 const CRASHES: u32 = 14;
 
 #[test]
+#[ignore = "soak: crashes the daemon many times"]
 fn tasks_survive_a_crash_at_any_moment_of_their_start() {
     let lab = Lab::cluster("attach-kill", 1, 1);
     lab.network("shop", "10.20.0.0/24");

@@ -148,6 +148,7 @@ const NETWORK: &[&str] = &["network", "create", "--subnet", "10.20.0.0/24", "sho
 const CLEAR: Commands<'static> = &[&["rm", "-f", "web"], &["network", "rm", "shop"]];
 
 #[test]
+#[ignore = "soak: crashes the daemon at each of many steps"]
 fn daemon_crash_while_a_container_is_created() {
     let shop = Shop::new("faults-run");
     shop.crash_at_each_point(&[NETWORK], SERVER, CLEAR, |shop| {
@@ -160,6 +161,7 @@ fn daemon_crash_while_a_container_is_created() {
 }
 
 #[test]
+#[ignore = "soak: crashes the daemon at each of many steps"]
 fn daemon_crash_while_a_container_is_restarted() {
     let shop = Shop::new("faults-restart");
     shop.crash_at_each_point(
@@ -182,6 +184,7 @@ fn daemon_crash_while_a_container_is_stopped() {
 }
 
 #[test]
+#[ignore = "soak: crashes the daemon at each of many steps"]
 fn daemon_crash_while_a_container_is_removed() {
     let shop = Shop::new("faults-rm");
     shop.crash_at_each_point(&[NETWORK, SERVER], &["rm", "-f", "web"], CLEAR, |shop| {
@@ -198,6 +201,7 @@ fn daemon_crash_while_a_container_is_removed() {
 }
 
 #[test]
+#[ignore = "soak: crashes the daemon at each of many steps"]
 fn daemon_crash_while_networks_change() {
     let shop = Shop::new("faults-networks");
     let back: &[&str] = &["network", "create", "back"];

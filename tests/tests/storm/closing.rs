@@ -14,6 +14,7 @@ use crate::{
 const GUIDE: &str = include_str!("../../../docs/guides/policies.md");
 
 #[test]
+#[ignore = "soak: runs real servers under load"]
 fn guide_closes_the_shop_without_a_lost_request() {
     let mut storm = Storm::new("closing".to_owned());
     let (shop, program) = (&storm.shop, weft_binary().with_file_name(""));

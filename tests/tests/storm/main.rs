@@ -27,6 +27,7 @@ const SEED: &str = "WEFT_SEED";
 const SECONDS: &str = "WEFT_STORM_SECONDS";
 
 #[test]
+#[ignore = "soak: needs all processors for minutes"]
 fn short_storm() {
     let mut storm = Storm::new("short storm".to_owned());
     for event in [

@@ -51,6 +51,7 @@ fn check(answers: &[String], others: &str, last: &str) {
 }
 
 #[test]
+#[ignore = "soak: needs all processors for a minute"]
 fn project_takes_four_releases_under_load() {
     let lab = Lab::new("compose-shop", 3);
     let laptop = lab.servers();

@@ -230,6 +230,7 @@ fn create_and_remove_networks(lab: &Lab) {
 }
 
 #[test]
+#[ignore = "soak: waits for a dozen recoveries"]
 fn all_traffic_stays_encrypted_during_failures() {
     let lab = Lab::cluster("closed", 1, 2);
     let pattern = pattern();

@@ -56,6 +56,7 @@ fn three_nodes_share_one_order_and_a_new_leader_continues() {
 }
 
 #[test]
+#[ignore = "soak: waits for repeated orders"]
 fn failures_and_advice_cannot_use_up_the_limits() {
     let lab = Lab::cluster("limits", 1, 0);
     let mut ca = prepare(&lab, NINETY_DAYS);

@@ -112,6 +112,7 @@ fn ci_releases_servers_reboot_and_a_death_is_one_alert() {
 }
 
 #[test]
+#[ignore = "soak: sets up two clusters through ssh"]
 fn nightly_backup_rebuilds_the_cluster_on_new_servers() {
     const PAGE: &str = include_str!("../../../../docs/guides/rebuild.md");
     let lab = Lab::new("rebuild", 4);
