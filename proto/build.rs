@@ -1,8 +1,9 @@
 //! Compiles the protobuf schema in Rust, so that no `protoc` is needed.
 
-use std::{env, error::Error, fs, path::PathBuf};
+use std::{collections::BTreeSet, env, error::Error, fs, path::PathBuf};
 
 use prost::Message;
+use tonic_prost_build::FileDescriptorSet;
 
 const FILES: &[&str] = &[
     "weft/v1/types.proto",
@@ -41,14 +42,43 @@ const PRIVATE: &str = "AddAlertRequest AddUserResponse UserLoginRequest AdoptAdd
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed=weft");
-    let descriptors = protox::compile(FILES, ["."])?;
+    let mut descriptors = protox::compile(FILES, ["."])?;
     let out = PathBuf::from(env::var("OUT_DIR")?);
     // The reflection service sends this descriptor set to clients.
     fs::write(out.join("weft.v1.bin"), descriptors.encode_to_vec())?;
     // Ordered maps: a message that is decoded and encoded again has the same bytes.
-    let builder = tonic_prost_build::configure().btree_map(".");
+    let builder = tonic_prost_build::configure().btree_map(".").codec_path("crate::rpc::Codec");
     let builder = builder.bytes(".weft.v1.RaftCallRequest").bytes(".weft.v1.RaftCallResponse");
     let private = PRIVATE.split_whitespace().map(|message| format!(".weft.v1.{message}"));
-    builder.skip_debug(private).compile_fds(descriptors)?;
+    builder.skip_debug(private).compile_fds(descriptors.clone())?;
+    let generated = out.join("weft.v1.rs");
+    fs::write(&generated, share_code(fs::read_to_string(&generated)?, &descriptors)?)?;
+    // Commands decode the schema when they start, and most of it is comments and positions.
+    for file in &mut descriptors.file {
+        file.source_code_info = None;
+    }
+    fs::write(out.join("weft.v1.bare.bin"), descriptors.encode_to_vec())?;
     Ok(())
+}
+
+/// Makes the generated clients and servers use `src/rpc.rs`. Their interface stays that of tonic.
+fn share_code(mut code: String, descriptors: &FileDescriptorSet) -> Result<String, String> {
+    for (generated, shared) in [
+        ("self.inner.unary(", "crate::rpc::call(&mut self.inner, "),
+        ("grpc.unary(", "crate::rpc::serve(&mut grpc, "),
+    ] {
+        if !code.contains(generated) {
+            return Err(format!("tonic no longer generates `{generated}`"));
+        }
+        code = code.replace(generated, shared);
+    }
+    let services = descriptors.file.iter().flat_map(|file| &file.service);
+    let messages: BTreeSet<_> = services
+        .flat_map(|service| &service.method)
+        .flat_map(|method| [method.input_type(), method.output_type()])
+        .collect();
+    for message in messages {
+        code += &format!("crate::rpc::payload!({});\n", message.trim_start_matches(".weft.v1."));
+    }
+    Ok(code)
 }

@@ -9,7 +9,9 @@ use std::{
 
 use tokio::{net::UnixStream, time::Instant};
 use tonic::{
-    Code, Status, metadata::AsciiMetadataValue, service::interceptor::InterceptedService,
+    Code, Status,
+    metadata::{AsciiMetadataValue, MetadataMap},
+    service::interceptor::InterceptedService,
     transport::Channel,
 };
 use weft_proto::{
@@ -328,41 +330,22 @@ impl Client {
     where
         F: Future<Output = Result<tonic::Response<T>, Status>>,
     {
-        let give_up = Instant::now() + RETRY_FOR;
-        let mut backoff = weft_model::Backoff::new(FIRST_PAUSE, MAX_PAUSE);
-        let mut pause = backoff.next_delay();
-        let mut unknown = false;
+        let mut retries = Retries::new();
         loop {
-            match call().await {
+            let pause = match call().await {
                 Ok(answer) => {
-                    if let Some(changes) = &self.access_changes {
-                        changes
-                            .lock()
-                            .expect("lock is not poisoned")
-                            .extend(access::of_answer(answer.metadata()));
-                    }
+                    self.note_access_changes(answer.metadata());
                     return Ok(answer.into_inner());
                 }
-                Err(status)
-                    if unknown && (status.code() != Code::Unavailable || is_no_quorum(&status)) =>
-                {
-                    let message =
-                        format!("{}; an earlier attempt may have succeeded", status.message());
-                    let mut longer = relayed(&status, message);
-                    *longer.metadata_mut() = status.metadata().clone();
-                    return Err(longer);
-                }
-                // The daemon has already waited for a leader.
-                Err(status) if is_no_quorum(&status) => return Err(status),
-                Err(status)
-                    if status.code() == Code::Unavailable && Instant::now() + pause < give_up =>
-                {
-                    unknown |= is_outcome_unknown(&status);
-                    tokio::time::sleep(pause).await;
-                    pause = backoff.next_delay();
-                }
-                Err(status) => return Err(status),
-            }
+                Err(status) => retries.pause_after(status)?,
+            };
+            tokio::time::sleep(pause).await;
+        }
+    }
+
+    fn note_access_changes(&self, answer: &MetadataMap) {
+        if let Some(changes) = &self.access_changes {
+            changes.lock().expect("lock is not poisoned").extend(access::of_answer(answer));
         }
     }
 
@@ -384,6 +367,41 @@ impl Client {
     /// Returns a hint to run the same command elsewhere, if the status names a place to run it.
     pub fn hint_elsewhere(&self, status: &Status) -> Option<String> {
         Some(format!("on {}: {}", place_of(status)?, self.typed.as_ref()?))
+    }
+}
+
+/// The attempts of one call.
+struct Retries {
+    give_up: Instant,
+    backoff: weft_model::Backoff,
+    may_have_succeeded: bool,
+}
+
+impl Retries {
+    fn new() -> Self {
+        Self {
+            give_up: Instant::now() + RETRY_FOR,
+            backoff: weft_model::Backoff::new(FIRST_PAUSE, MAX_PAUSE),
+            may_have_succeeded: false,
+        }
+    }
+
+    /// Returns the pause before the next attempt, or the error of the call.
+    fn pause_after(&mut self, status: Status) -> Result<Duration, Status> {
+        // Without a quorum, the daemon has already waited for a leader.
+        let is_final = status.code() != Code::Unavailable || is_no_quorum(&status);
+        if is_final && self.may_have_succeeded {
+            let message = format!("{}; an earlier attempt may have succeeded", status.message());
+            let mut longer = relayed(&status, message);
+            *longer.metadata_mut() = status.metadata().clone();
+            return Err(longer);
+        }
+        let pause = self.backoff.next_delay();
+        if is_final || Instant::now() + pause >= self.give_up {
+            return Err(status);
+        }
+        self.may_have_succeeded |= is_outcome_unknown(&status);
+        Ok(pause)
     }
 }
 

@@ -1,8 +1,9 @@
-//! What several of Weft's processes need from the operating system: [`mod@file`] replaces files, and
-//! [`confine`] gives up root.
+//! What several of Weft's processes need from the operating system: [`mod@file`] replaces files,
+//! [`confine`] gives up root, and [`task`] starts work in the background.
 
 #![forbid(unsafe_code)]
 
 #[cfg(target_os = "linux")]
 pub mod confine;
 pub mod file;
+pub mod task;

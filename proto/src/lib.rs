@@ -19,11 +19,12 @@ pub mod well_known {
 
 /// Encoding and decoding of all messages.
 pub use prost::Message;
-pub use weft_os::file;
+pub use weft_os::{file, task};
 
 pub mod allocator;
 pub mod compatibility;
 pub mod convert;
 pub mod msgpack;
+mod rpc;
 pub mod session;
 pub mod vital;

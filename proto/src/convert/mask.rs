@@ -16,7 +16,8 @@ const LAST_SERVICE_FIELD: u32 = 9;
 const LAST_CONTAINER_FIELD: u32 = 24;
 
 pub(super) static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
-    DescriptorPool::decode(v1::FILE_DESCRIPTOR_SET).expect("the build has compiled the schema")
+    let schema = include_bytes!(concat!(env!("OUT_DIR"), "/weft.v1.bare.bin"));
+    DescriptorPool::decode(schema.as_slice()).expect("the build has compiled the schema")
 });
 
 /// Returns the mask of an update; a mask without paths counts as absent.
