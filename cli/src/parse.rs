@@ -49,17 +49,36 @@ pub type DaemonFlags = fn(clap::Command) -> clap::Command;
 
 /// Returns the command line definition, as used for the help and the man pages.
 pub fn command(daemon: DaemonFlags) -> clap::Command {
+    crate::help::add_to(complete(Cli::command(), daemon))
+}
+
+/// Adds the flags that the types of the arguments do not define.
+fn complete(weft: clap::Command, daemon: DaemonFlags) -> clap::Command {
     let join =
         |child: clap::Command| if child.get_name() == "daemon" { daemon(child) } else { child };
-    let weft = connection::copy_to_commands(Cli::command().mut_subcommands(join));
-    crate::help::add_to(boolean::optional_values(weft))
+    boolean::optional_values(connection::copy_to_commands(weft.mut_subcommands(join)))
+}
+
+/// Empties the subcommands that no argument names. Completing them would take most of the time of
+/// a short command.
+fn only_named(parent: clap::Command, argv: &[OsString]) -> clap::Command {
+    let is_typed = |name: &str| argv.iter().any(|word| word == name);
+    parent.mut_subcommands(|child| {
+        match is_typed(child.get_name()) || child.get_all_aliases().any(is_typed) {
+            true => only_named(child, argv),
+            false => clap::Command::default().hide(true),
+        }
+    })
 }
 
 /// Parses the arguments. Unsupported commands and flags of Docker get their own error.
 pub fn read(argv: &[OsString], daemon: DaemonFlags) -> Result<Cli, ParseError> {
     let argv = &normalize_help(argv);
-    let parser = boolean::all_values(command(daemon));
-    let parsed = parser.try_get_matches_from(argv).and_then(|matches| {
+    let parse = |weft| boolean::all_values(weft).try_get_matches_from(argv);
+    let matches = parse(complete(only_named(Cli::command(), argv), daemon))
+        // Help and suggestions need all commands.
+        .or_else(|_| parse(command(daemon)));
+    let parsed = matches.and_then(|matches| {
         let mut cli = Cli::from_arg_matches(&matches)?;
         cli.connection.refine(&matches);
         if connection::overrides_context(&matches) {
