@@ -192,7 +192,7 @@ pub(crate) fn create(family: u8, rules: &Ruleset) -> Vec<Message> {
 /// Returns the messages that create sets, counters and chains.
 pub(crate) fn create_parts(family: u8, rules: &Ruleset) -> Vec<Message> {
     let sets = rules.sets.values().zip(1u32..).map(|(set, id)| {
-        let mut new = item(family, NFT_MSG_NEWSET, set);
+        let mut new = item(family, NFT_MSG_NEWSET, &without_default_size(set));
         // ID of the set within the transaction; required, although we refer to sets by name.
         new.put(NFTA_SET_ID, &id.to_be_bytes());
         new
@@ -200,6 +200,14 @@ pub(crate) fn create_parts(family: u8, rules: &Ruleset) -> Vec<Message> {
     let counters = rules.counters.iter().map(|name| new_counter(family, NAME, name));
     let chains = rules.chains.values().map(|chain| item(family, NFT_MSG_NEWCHAIN, chain));
     sets.chain(counters).chain(chains).collect()
+}
+
+/// The kernel gives this size to a set that has none and that a rule adds to. If the size is stated,
+/// it also allocates 1 MB of hash buckets at once, and walks them every second.
+fn without_default_size(set: &Attributes) -> Attributes {
+    let size = encode(&[(NFTA_SET_DESC_SIZE, 65_535u32.to_be_bytes().to_vec())]);
+    let default = (NFTA_SET_DESC, size);
+    set.iter().filter(|attribute| **attribute != default).cloned().collect()
 }
 
 fn rules_of(family: u8, rules: &Ruleset) -> impl Iterator<Item = Message> {
