@@ -63,7 +63,9 @@ impl ClusterApi {
 async fn run_to_completion<T: Send + 'static>(
     work: impl Future<Output = Result<T, Status>> + Send + 'static,
 ) -> Result<T, Status> {
-    tokio::spawn(work).await.unwrap_or_else(|error| Err(Status::internal(error.to_string())))
+    weft_proto::task::spawn(work)
+        .await
+        .unwrap_or_else(|error| Err(Status::internal(error.to_string())))
 }
 
 type Answer<T> = Result<Response<T>, Status>;

@@ -48,7 +48,7 @@ pub fn facts(node: Weak<Node>) -> BoxFuture<'static, Result<Facts, Status>> {
     async move {
         let node = node.upgrade().ok_or_else(|| Status::unavailable("the daemon is stopping"))?;
         let query = query(&node);
-        let host = tokio::task::spawn_blocking(move || gather::host(&query));
+        let host = weft_proto::task::spawn_blocking(move || gather::host(&query));
         let mut daemon = gather::daemon(node.worker());
         daemon.held_back = node.held_back();
         daemon.broken_paths = services::broken_paths(&node);
@@ -138,7 +138,7 @@ async fn member(node: &Arc<Node>, joined: &Joined) -> Result<Member, Status> {
     member.asked = asked.map(Plan::nodes).unwrap_or_default();
     let ports = probe_ports(node, joined, plan);
     let paths = move || gather::paths(addresses, &names, &down, size);
-    let (paths, ports) = tokio::join!(tokio::task::spawn_blocking(paths), ports);
+    let (paths, ports) = tokio::join!(weft_proto::task::spawn_blocking(paths), ports);
     member.paths = paths.map_err(|error| Status::internal(error.to_string()))?;
     member.ports = ports;
     Ok(member)

@@ -121,7 +121,10 @@ pub async fn entering<T>(
 
 /// Waits for the first assignments, which name the UDP ports, if the host has a firewall.
 async fn learn_ports(node: &Node) {
-    if tokio::task::spawn_blocking(published::input_chains).await.is_ok_and(|it| !it.is_empty()) {
+    if weft_proto::task::spawn_blocking(published::input_chains)
+        .await
+        .is_ok_and(|it| !it.is_empty())
+    {
         let mut assigned = node.worker().assigned();
         let known = async {
             assigned.wait_for(|(_, it)| it.items.get(&Key::Cluster).is_some()).await.is_ok()
@@ -144,7 +147,7 @@ async fn explained(node: &Node, ports: &[Ports], status: Status) -> Status {
 /// Returns a text with the command that opens ports, if a firewall may keep them closed.
 async fn closed(node: &Node, ports: &[Ports]) -> Option<String> {
     let status = node.worker().firewalls().filter(|_| !ports.is_empty())?.status();
-    let chains = tokio::task::spawn_blocking(published::input_chains).await.ok()?;
+    let chains = weft_proto::task::spawn_blocking(published::input_chains).await.ok()?;
     let chains = status.still_closed(&chains);
     let firewall = published::refusing(&chains)?;
     let command = commands::open_ports(&chains, &status.zones, ports, None);

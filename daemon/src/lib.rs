@@ -112,7 +112,12 @@ impl From<anyhow::Error> for Failure {
 
 /// Runs the daemon until it is stopped. Stopping does not change the kernel state or the
 /// containers.
-pub async fn run(args: DaemonArgs) -> Result<(), Failure> {
+pub fn run(args: DaemonArgs) -> futures::future::LocalBoxFuture<'static, Result<(), Failure>> {
+    // An async function is compiled in the crate that polls it, with all that it awaits.
+    Box::pin(run_until_stopped(args))
+}
+
+async fn run_until_stopped(args: DaemonArgs) -> Result<(), Failure> {
     // Use a fixed umask instead of the inherited one: the files of the daemon need their modes.
     umask(Mode::from_bits_truncate(0o022));
     let settings = Settings::new(args.clone()).map_err(Failure::of_settings)?;
@@ -143,11 +148,11 @@ pub async fn run(args: DaemonArgs) -> Result<(), Failure> {
         firewall::run(Arc::clone(&node)),
     )));
     let unix = serve::unix(&node)?;
-    tokio::spawn(remount_sockets(node.worker().runtime(), docker.paths()));
+    weft_proto::task::spawn(remount_sockets(node.worker().runtime(), docker.paths()));
     let docker = docker.serve();
     let metrics =
         metrics.map(|server| server.spawn(&waiting, metrics::Scraper::new(Arc::downgrade(&node))));
-    let _alerts = tokio_util::task::AbortOnDropHandle::new(tokio::spawn(
+    let _alerts = tokio_util::task::AbortOnDropHandle::new(weft_proto::task::spawn(
         weft_proto::vital::endless("alerts", problems::alert(Arc::downgrade(&node))),
     ));
     let web = web.map(|server| {

@@ -273,7 +273,7 @@ impl Node {
     /// Updates the node's description, and notifies the managers if it has changed.
     pub(super) async fn refresh_description(self: &Arc<Self>, joined: &Arc<Joined>) {
         let (node, own) = (Arc::clone(self), Arc::clone(joined));
-        let read = tokio::task::spawn_blocking(move || {
+        let read = weft_proto::task::spawn_blocking(move || {
             let member = own.member();
             node.description(member.local(), member.public, member.closure, Some(&own.identity))
         });

@@ -211,7 +211,7 @@ fn route(
     let info = connection.info().clone();
     match connection.purpose() {
         Purpose::Api => return Some(connection),
-        Purpose::Relay => drop(tokio::spawn(streams.clone().accept(connection))),
+        Purpose::Relay => drop(weft_proto::task::spawn(streams.clone().accept(connection))),
         Purpose::Callback => {
             api::callbacks::accept(&*slot.load_full()?, &info, Box::new(connection))
         }

@@ -186,7 +186,7 @@ impl Delivery {
 
     fn start(&mut self, manager: Manager, entries: Vec<Entry>, next: AlertProgress) {
         let (receiver, before) = (Arc::clone(&self.receiver), self.progress.clone());
-        self.request = Some(AbortOnDropHandle::new(tokio::spawn(async move {
+        self.request = Some(AbortOnDropHandle::new(weft_proto::task::spawn(async move {
             let progress =
                 match webhook::send(&receiver, &manager.cluster().to_string(), &entries).await {
                     Ok(()) => AlertProgress { error: String::new(), ..next },

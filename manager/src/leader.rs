@@ -14,6 +14,7 @@ mod trials;
 
 use std::{sync::Arc, time::Duration};
 
+use futures::FutureExt as _;
 use tokio::task::JoinSet;
 use tracing::{info, warn};
 use weft_model::Proposal;
@@ -55,16 +56,16 @@ async fn lead(core: &Arc<Core>, term: u64) {
     }
     core.in_flight.caught_up(term);
     let mut scope = JoinSet::new();
-    scope.spawn(certificates::run(Arc::clone(core)));
-    scope.spawn(clock::run(Arc::clone(core)));
-    scope.spawn(control::run(Arc::clone(core)));
-    scope.spawn(drain::run(Arc::clone(core)));
-    scope.spawn(faults::run(Arc::clone(core)));
-    scope.spawn(keys::run(Arc::clone(core)));
-    scope.spawn(heartbeat::run(Arc::clone(core)));
-    scope.spawn(members::run(Arc::clone(core)));
-    scope.spawn(plugins::run(Arc::clone(core)));
-    scope.spawn(trials::run(Arc::clone(core)));
+    scope.spawn(certificates::run(Arc::clone(core)).boxed());
+    scope.spawn(clock::run(Arc::clone(core)).boxed());
+    scope.spawn(control::run(Arc::clone(core)).boxed());
+    scope.spawn(drain::run(Arc::clone(core)).boxed());
+    scope.spawn(faults::run(Arc::clone(core)).boxed());
+    scope.spawn(keys::run(Arc::clone(core)).boxed());
+    scope.spawn(heartbeat::run(Arc::clone(core)).boxed());
+    scope.spawn(members::run(Arc::clone(core)).boxed());
+    scope.spawn(plugins::run(Arc::clone(core)).boxed());
+    scope.spawn(trials::run(Arc::clone(core)).boxed());
     // No task ends by itself; if one panics, restart all of them.
     if let Some(Err(error)) = scope.join_next().await {
         warn!(%error, "a leader task panicked; restarting all leader tasks");

@@ -358,7 +358,7 @@ impl Manager {
         let mut tasks = self.tasks.lock().expect("lock is not poisoned");
         // Remove finished tasks; they have reported their own errors.
         while tasks.try_join_next().is_some() {}
-        tasks.spawn(task);
+        tasks.spawn(futures::FutureExt::boxed(task));
     }
 
     /// Ends all sessions and streams, stops the manager's tasks, and waits until the store's files

@@ -3,22 +3,42 @@
 
 use std::sync::LazyLock;
 
+use futures::future::BoxFuture;
 use tokio::sync::watch;
 
 /// Name of the first task that was lost in this process.
 static LOST: LazyLock<watch::Sender<Option<&'static str>>> = LazyLock::new(Default::default);
 
 /// Wraps a task that must neither return nor panic.
-pub fn endless(name: &'static str, task: impl Future) -> impl Future<Output = ()> {
-    let task = finite(name, task);
-    async move {
+pub fn endless(
+    name: &'static str,
+    task: impl Future<Output: 'static> + Send + 'static,
+) -> BoxFuture<'static, ()> {
+    report_end(name, finite(name, task))
+}
+
+fn report_end<T: 'static>(
+    name: &'static str,
+    task: BoxFuture<'static, T>,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
         task.await;
         report(name);
-    }
+    })
 }
 
 /// Wraps a task that must not panic.
-pub fn finite<F: Future>(name: &'static str, task: F) -> impl Future<Output = F::Output> {
+pub fn finite<T: 'static>(
+    name: &'static str,
+    task: impl Future<Output = T> + Send + 'static,
+) -> BoxFuture<'static, T> {
+    report_panic(name, Box::pin(task))
+}
+
+fn report_panic<T: 'static>(
+    name: &'static str,
+    task: BoxFuture<'static, T>,
+) -> BoxFuture<'static, T> {
     struct Guard(&'static str);
     impl Drop for Guard {
         fn drop(&mut self) {
@@ -27,12 +47,10 @@ pub fn finite<F: Future>(name: &'static str, task: F) -> impl Future<Output = F:
             }
         }
     }
-    // Without the box, the wrapper would have room for the task twice.
-    let task = Box::pin(task);
-    async move {
+    Box::pin(async move {
         let _guard = Guard(name);
         task.await
-    }
+    })
 }
 
 /// Reports that a task or thread is lost.

@@ -182,7 +182,7 @@ fn internal(error: impl ToString) -> Status {
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Status> {
-    tokio::task::spawn_blocking(work).await.map_err(internal)
+    weft_proto::task::spawn_blocking(work).await.map_err(internal)
 }
 
 fn simulated() -> Status {

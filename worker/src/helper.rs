@@ -207,7 +207,7 @@ impl Supervisor {
         let process = Process::open(child.id().unwrap_or(0).cast_signed())?;
         self.cgroups.hold(process.pid);
         let input = child.stdin.take();
-        tokio::spawn(async move { child.wait().await });
+        weft_proto::task::spawn(async move { child.wait().await });
         Ok((process, input))
     }
 
@@ -251,7 +251,7 @@ impl Supervisor {
         let _ = fs::remove_file(&self.socket);
         let (cgroups, ended) = (self.cgroups.clone(), self.process.take().map(|it| it.pid));
         // Fails only after a panic, which leaves an empty cgroup.
-        let _ = tokio::task::spawn_blocking(move || cgroups.remove_unused(ended)).await;
+        let _ = weft_proto::task::spawn_blocking(move || cgroups.remove_unused(ended)).await;
         (self.restarts, self.next_start) = (RESTARTS, Instant::now());
     }
 

@@ -45,9 +45,10 @@ impl History {
             ticks.tick().await;
             let (runtime, assigned) = (runtime.clone(), Arc::clone(&assigned.borrow().1));
             let meters = Arc::clone(&meters);
-            if let Ok(read) =
-                tokio::task::spawn_blocking(move || read(&runtime, &assigned, &mut lock(&meters)))
-                    .await
+            if let Ok(read) = weft_proto::task::spawn_blocking(move || {
+                read(&runtime, &assigned, &mut lock(&meters))
+            })
+            .await
             {
                 self.record(read, previous.replace(Instant::now()).map(|at| at.elapsed()));
             }

@@ -57,7 +57,7 @@ async fn packets_are_lost(node: &Weak<Node>, joined: &Joined) -> Option<bool> {
     let request = ProbeNodesRequest { token: token.to_vec(), size: 0, targets };
     let ended = Arc::new(AtomicBool::new(false));
     let until = Arc::clone(&ended);
-    let arrived = tokio::task::spawn_blocking(move || probe.run_while(&until));
+    let arrived = weft_proto::task::spawn_blocking(move || probe.run_while(&until));
     let channel = weft_identity::channel(&joined.identity, &manager.into());
     let mut client = DispatcherServiceClient::new(channel);
     let answer = tokio::time::timeout(ANSWER, client.probe_nodes(request)).await;

@@ -83,7 +83,8 @@ impl AuditService for AuditApi {
             return Err(Status::permission_denied("only a manager may read the record of a node"));
         };
         let log = Arc::clone(&self.1);
-        let read = tokio::task::spawn_blocking(move || log.read(&cluster, request.get_ref())).await;
+        let read =
+            weft_proto::task::spawn_blocking(move || log.read(&cluster, request.get_ref())).await;
         read.map(Response::new).map_err(|error| Status::internal(error.to_string()))
     }
 }

@@ -417,7 +417,7 @@ pub async fn backup(manager: &Manager) -> Result<(Bytes, Option<String>), Status
     let state = State::clone(&*manager.current().await?);
     let backup = Backup::new(manager.node(), state);
     let key = backup.own_key().as_ref().map(seal::key_text);
-    let made = tokio::task::spawn_blocking(move || backup.to_bytes()).await;
+    let made = weft_proto::task::spawn_blocking(move || backup.to_bytes()).await;
     let made = made.map_err(|error| Status::internal(error.to_string()))?;
     made.map(|file| (Bytes::from(file), key)).map_err(|error| Status::internal(error.to_string()))
 }

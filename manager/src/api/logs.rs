@@ -74,7 +74,7 @@ pub(super) fn gather(
     let ServiceLogsRequest { follow, tail, since, .. } = *request;
     let question = AgentLogsRequest { task_id: String::new(), follow, tail, since };
     let (sender, lines) = mpsc::channel(QUEUE);
-    tokio::spawn(async move {
+    weft_proto::task::spawn(async move {
         tokio::select! {
             result = send(&manager, targets, question, &sender) => if let Err(status) = result {
                 // Fails if the caller has disconnected.

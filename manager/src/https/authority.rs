@@ -69,7 +69,7 @@ impl Authority {
     /// Trusts the certificates in `pem` and those of the host.
     pub(crate) async fn new(pem: &str) -> Result<Self, String> {
         let mut roots = roots(pem);
-        let native = tokio::task::spawn_blocking(rustls_native_certs::load_native_certs).await;
+        let native = weft_proto::task::spawn_blocking(rustls_native_certs::load_native_certs).await;
         roots.add_parsable_certificates(native.into_iter().flat_map(|found| found.certs));
         if roots.is_empty() {
             return Err("the leader trusts no authority; install the package ca-certificates on \

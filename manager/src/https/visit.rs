@@ -191,7 +191,7 @@ impl<'a> Visit<'a> {
         let request = request.header(header::USER_AGENT, "weft").body(Empty::<Bytes>::new());
         let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream));
         let (mut sender, connection) = handshake.await.map_err(io::Error::other)?;
-        let _connection = AbortOnDropHandle::new(tokio::spawn(connection));
+        let _connection = AbortOnDropHandle::new(weft_proto::task::spawn(connection));
         let response = sender.send_request(request.map_err(io::Error::other)?).await;
         let (parts, body) = response.map_err(io::Error::other)?.into_parts();
         let body = Limited::new(body, BODY_MAX).collect().await;

@@ -110,7 +110,7 @@ pub(crate) async fn send(
     }
     let request = request.body(Full::new(Bytes::from(body))).map_err(|error| error.to_string())?;
     let mut roots = rustls::RootCertStore::empty();
-    let native = tokio::task::spawn_blocking(rustls_native_certs::load_native_certs).await;
+    let native = weft_proto::task::spawn_blocking(rustls_native_certs::load_native_certs).await;
     roots.add_parsable_certificates(native.into_iter().flat_map(|found| found.certs));
     let connector = HttpsConnectorBuilder::new()
         .with_tls_config(super::tls_client().with_root_certificates(roots).with_no_client_auth());

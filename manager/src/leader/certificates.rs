@@ -88,7 +88,10 @@ pub(super) async fn run(core: Arc<Core>) {
                     turns,
                     signing_in: Arc::clone(&signing_in),
                 };
-                (host.settings.clone(), AbortOnDropHandle::new(tokio::spawn(schedule::run(host))))
+                (
+                    host.settings.clone(),
+                    AbortOnDropHandle::new(weft_proto::task::spawn(schedule::run(host))),
+                )
             });
         }
         let unused = state.host_certificates().filter(|(host, _)| !tasks.contains_key(*host));

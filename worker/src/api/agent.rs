@@ -224,7 +224,7 @@ async fn measure(peers: &mut [TunnelPeer]) {
         )
     };
     let addresses = Vec::from_iter(peers.iter().filter_map(address));
-    let times = tokio::task::spawn_blocking(move || ping::round_trips(&addresses)).await;
+    let times = weft_proto::task::spawn_blocking(move || ping::round_trips(&addresses)).await;
     let times = times.unwrap_or_default();
     for peer in peers {
         let time = address(peer).and_then(|address| times.get(&address));

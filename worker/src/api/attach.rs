@@ -99,7 +99,7 @@ where
 {
     let (answers, queue) = mpsc::channel(ANSWER_QUEUE);
     let work = session(answers.clone());
-    tokio::spawn(async move {
+    weft_proto::task::spawn(async move {
         tokio::select! {
             end = work => {
                 // Fails if the caller has disconnected.

@@ -47,7 +47,7 @@ impl AttachmentService for AttachmentApi {
         let attachment_request = attachment_request(request.into_inner())?;
         let of = Arc::clone(&self.manager);
         // Continues if the caller disconnects, so that no attachment is left half done.
-        let attached = tokio::spawn(async move { of.attach(attachment_request).await });
+        let attached = weft_proto::task::spawn(async move { of.attach(attachment_request).await });
         let intent = attached.await.map_err(internal)?.map_err(status)?;
         Ok(Response::new(AttachResponse { attachment: Some(shown(&self.manager, &intent)) }))
     }

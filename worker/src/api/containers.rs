@@ -300,6 +300,6 @@ impl ContainerService for ContainerApi {
 pub(super) async fn run_detached<T: Send + 'static>(
     work: impl Future<Output = Result<T, CallError>> + Send + 'static,
 ) -> Result<T, Status> {
-    let done = tokio::spawn(work).await;
+    let done = weft_proto::task::spawn(work).await;
     done.map_err(internal)?.map_err(own::status)
 }

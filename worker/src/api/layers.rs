@@ -112,7 +112,7 @@ impl ContainerLayerService for LayerApi {
     ) -> Reply<v1::CommitContainerResponse> {
         // A client that disconnects must not leave the container paused.
         let (layers, request) = (self.clone(), request.into_inner());
-        let created = tokio::spawn(async move {
+        let created = weft_proto::task::spawn(async move {
             let commit = async {
                 let id = layers.create_image(request.clone()).await?.to_string();
                 Ok(v1::CommitContainerResponse { id })

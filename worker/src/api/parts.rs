@@ -41,7 +41,7 @@ pub(super) fn stream<T: Send + 'static>(
         write(store, &mut output)?;
         Ok(output.flush().map_err(archive::Error::Write)?)
     };
-    tokio::spawn(async move {
+    weft_proto::task::spawn(async move {
         if let Err(error) = images.blocking(work).await {
             // Fails if the client has disconnected.
             let _ = to.send(Err(image_status(error))).await;

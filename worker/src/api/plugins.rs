@@ -39,7 +39,7 @@ impl PluginApi {
 async fn complete<T: Send + 'static>(
     change: impl Future<Output = Result<T, Rejected>> + Send + 'static,
 ) -> Result<T, Status> {
-    let done = tokio::spawn(change).await.map_err(internal)?;
+    let done = weft_proto::task::spawn(change).await.map_err(internal)?;
     done.map_err(|rejected| refused(&rejected))
 }
 
@@ -52,7 +52,7 @@ where
     let layers = events.clone();
     // Sending fails only after the caller has disconnected.
     let work = work(Box::new(move |layer| _ = layers.send(Ok(Event::Layer(pull_progress(layer))))));
-    tokio::spawn(async move {
+    weft_proto::task::spawn(async move {
         tokio::select! {
             done = work => drop(events.send(done.map(Event::Installed).map_err(status))),
             () = events.closed() => {}

@@ -58,7 +58,7 @@ impl PortForwardService for Sources {
         if port != 0 {
             let netns = File::open(format!("/proc/{pid}/ns/net"))?;
             let socket = connect(netns, port).await.map_err(|error| refusal(name, port, &error))?;
-            tokio::spawn(carry(socket, first, requests, responses));
+            weft_proto::task::spawn(carry(socket, first, requests, responses));
         }
         Ok(Response::new(ReceiverStream::new(stream)))
     }

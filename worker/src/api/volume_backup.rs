@@ -29,7 +29,7 @@ impl VolumeBackupService for Sources {
 
     async fn backup(&self, request: Request<v1::BackupVolumeRequest>) -> Reply<Self::BackupStream> {
         let (to, from) = mpsc::channel(QUEUE);
-        tokio::spawn(backup::Backup::new(self, request.into_inner(), to).await?.run());
+        weft_proto::task::spawn(backup::Backup::new(self, request.into_inner(), to).await?.run());
         Ok(Response::new(ReceiverStream::new(from).boxed()))
     }
 
@@ -39,7 +39,8 @@ impl VolumeBackupService for Sources {
     ) -> Reply<v1::RestoreVolumeResponse> {
         let progress = Progress::default();
         let _cancel = progress.cancel_on_drop();
-        let restored = tokio::spawn(restore::run(self.clone(), request.into_inner(), progress));
+        let restored =
+            weft_proto::task::spawn(restore::run(self.clone(), request.into_inner(), progress));
         restored.await.map_err(internal)?.map(Response::new)
     }
 }

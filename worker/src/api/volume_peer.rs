@@ -125,14 +125,14 @@ impl VolumePeerService for Sources {
         let volume = claim.open(self).await?;
         let ((pipe, arriving, leaving), progress) = (transfer::pipe(), Progress::default());
         let (cancel, revoked) = (progress.cancel_on_drop(), claim.clone().revoked(self.clone()));
-        tokio::spawn(async move {
+        weft_proto::task::spawn(async move {
             let (_cancel, mut requests) = (cancel, std::pin::pin!(requests.take_until(revoked)));
             while let Some(Ok(request)) = requests.next().await
                 && arriving.send(request.data.into()).await.is_ok()
             {}
         });
         let scratch = self.state_dir.clone();
-        tokio::task::spawn_blocking(move || {
+        weft_proto::task::spawn_blocking(move || {
             if let Err(error) = transfer::serve(&volume.mountpoint, &scratch, pipe, &progress) {
                 tracing::debug!(volume = volume.name, %error, "the copy of a volume has ended");
             }

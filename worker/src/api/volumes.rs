@@ -228,7 +228,8 @@ pub(super) async fn ignored_options(sources: &Sources, spec: &v1::RunSpec) -> Ve
             volumes.get(&mount.source).ok().filter(|it| it.options != mount.volume_options)?.name;
         Some(format!("volume {name} exists with other options, which stay in effect"))
     };
-    let compare = tokio::task::spawn_blocking(|| mounts.into_iter().filter_map(warning).collect());
+    let compare =
+        weft_proto::task::spawn_blocking(|| mounts.into_iter().filter_map(warning).collect());
     compare.await.unwrap_or_default()
 }
 

@@ -176,5 +176,5 @@ fn lease(
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, KernelError> + Send + 'static,
 ) -> Result<T, RouterError> {
-    Ok(tokio::task::spawn_blocking(work).await.map_err(io::Error::other)??)
+    Ok(weft_proto::task::spawn_blocking(work).await.map_err(io::Error::other)??)
 }

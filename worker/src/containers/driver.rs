@@ -336,7 +336,7 @@ impl ContainerDriver {
         for name in names {
             let (volumes, locked) = (context.volumes.clone(), name.clone());
             // The task can only fail by a panic, which was logged.
-            let Ok(volume) = tokio::task::spawn_blocking(move || volumes.lock(&locked)).await
+            let Ok(volume) = weft_proto::task::spawn_blocking(move || volumes.lock(&locked)).await
             else {
                 continue;
             };

@@ -39,7 +39,7 @@ pub(super) async fn give_back(store: &Arc<Store>, failure: Option<Error>) {
     }
     let store = Arc::clone(store);
     let remove = move || store.remove_abandoned_layers(Duration::ZERO);
-    if let Ok(Err(error)) = tokio::task::spawn_blocking(remove).await {
+    if let Ok(Err(error)) = weft_proto::task::spawn_blocking(remove).await {
         tracing::warn!(%error, "failed to remove the layers of an image that does not fit");
     }
 }

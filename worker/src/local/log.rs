@@ -232,7 +232,7 @@ fn next_of(path: &Path) -> PathBuf {
 
 fn encode(record: &RecordRef<'_>) -> io::Result<Vec<u8>> {
     let mut out = vec![0; HEAD];
-    rmp_serde::encode::write_named(&mut out, record).map_err(io::Error::other)?;
+    out.extend(rmp_serde::to_vec_named(record).map_err(io::Error::other)?);
     let length = out.len() - HEAD;
     let short = u32::try_from(length).ok().filter(|_| length <= RECORD_MAX);
     let short = short.ok_or_else(|| io::Error::other("record is too long"))?;

@@ -309,7 +309,8 @@ impl LocalEngine {
         let (store, defaults) = (self.store.clone(), Arc::clone(&self.defaults));
         // A missing bridge has no containers with addresses.
         let runs: Runs = Arc::new(|_| false);
-        let made = tokio::task::spawn_blocking(move || make_plain_bridge(&store, &defaults, &runs));
+        let made =
+            weft_proto::task::spawn_blocking(move || make_plain_bridge(&store, &defaults, &runs));
         match made.await {
             Ok(Err(StartError::Networks(ProposeError::Rejected(mut why)))) => {
                 if let Rejected::Exhausted { hint, .. } = &mut why {
@@ -332,7 +333,8 @@ impl LocalEngine {
                 container.wanted == Wanted::Running || !down
             });
             let (store, defaults) = (self.store.clone(), Arc::clone(&self.defaults));
-            let tried = tokio::task::spawn_blocking(move || configure(&store, &defaults, &runs));
+            let tried =
+                weft_proto::task::spawn_blocking(move || configure(&store, &defaults, &runs));
             match tried.await {
                 Ok(Ok(pending)) => self.note_pending(pending),
                 Ok(Err(error)) => tracing::debug!(%error, "failed to retry the pending settings"),

@@ -15,7 +15,7 @@ impl LocalEngine {
             public_ports(&self.state(), id, self.defaults.ip).filter(|it| !it.is_empty())?;
         let defaults = Arc::clone(&self.defaults);
         let firewall =
-            tokio::task::spawn_blocking(move || passed_firewall(&defaults)).await.ok()??;
+            weft_proto::task::spawn_blocking(move || passed_firewall(&defaults)).await.ok()??;
         Some(passes_firewall(&ports, "this host", firewall))
     }
 }

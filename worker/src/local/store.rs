@@ -88,7 +88,7 @@ impl LocalStore {
         let (tell, told) = oneshot::channel();
         lock(&self.inner.waiting).push(Waiting { request, choose: Box::new(choose), tell });
         let inner = Arc::clone(&self.inner);
-        tokio::task::spawn_blocking(move || inner.write());
+        weft_proto::task::spawn_blocking(move || inner.write());
         let answer = told.await.map_err(|_| ProposeError::Ending)?;
         // The state was published before the answer.
         Ok(Done { applied: answer?, state: self.state() })

@@ -142,7 +142,7 @@ impl Faults {
         edit: impl FnOnce(&mut Applier) + Send + 'static,
     ) -> Vec<(LocalFault, v1::FaultCounters)> {
         let (applier, faults) = (Arc::clone(&self.applier), self.faults.clone());
-        let changing = tokio::task::spawn_blocking(move || {
+        let changing = weft_proto::task::spawn_blocking(move || {
             // Each pass compares everything again.
             let mut applier = applier.lock().unwrap_or_else(PoisonError::into_inner);
             edit(&mut applier);

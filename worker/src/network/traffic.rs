@@ -70,15 +70,16 @@ impl Traffic {
         loop {
             tokio::time::sleep(INTERVAL).await;
             let this = Arc::clone(&self);
-            let _ =
-                tokio::task::spawn_blocking(move || this.read_or_log(&mut lock(&this.counting)))
-                    .await;
+            let _ = weft_proto::task::spawn_blocking(move || {
+                this.read_or_log(&mut lock(&this.counting))
+            })
+            .await;
         }
     }
 
     /// Takes new assignments, before the kernel has them.
     pub(crate) async fn follow(self: Arc<Self>, next: Arc<Assignments>) {
-        let _ = tokio::task::spawn_blocking(move || {
+        let _ = weft_proto::task::spawn_blocking(move || {
             let mut counting = lock(&self.counting);
             if Arc::ptr_eq(&counting.assignments, &next) {
                 return;

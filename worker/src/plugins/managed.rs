@@ -133,7 +133,8 @@ impl Home {
             }
             Ok::<_, weft_image::store::Error>(store)
         };
-        let store = tokio::task::spawn_blocking(open).await.map_err(|error| error.to_string())?;
+        let store =
+            weft_proto::task::spawn_blocking(open).await.map_err(|error| error.to_string())?;
         Ok(Opened { runtime, store: Arc::new(store.map_err(|error| error.to_string())?) })
     }
 }
@@ -353,7 +354,7 @@ impl Plugins {
         let (shown, opened) = (self.describe(&plugin), managed.home.open().await.map_err(failed)?);
         opened.runtime.remove(&plugin.id).await.map_err(|error| failed(chain(&error)))?;
         let gone = Arc::clone(&plugin);
-        let erased = tokio::task::spawn_blocking(move || gone.erase()).await;
+        let erased = weft_proto::task::spawn_blocking(move || gone.erase()).await;
         erased
             .unwrap_or_else(|error| Err(error.into()))
             .map_err(|error| not_saved(name, &error))?;

@@ -114,7 +114,7 @@ async fn exchange(
     let (mut sender, connection) =
         builder.title_case_headers(true).handshake(TokioIo::new(stream)).await?;
     // The connection is closed when the sender and the reply are dropped.
-    tokio::spawn(connection);
+    weft_proto::task::spawn(connection);
     let (head, body) = sender.send_request(request).await?.into_parts();
     let (mut body, mut bytes) = (Limited::new(body, REPLY_MAX), Vec::new());
     while let Some(frame) = body.frame().await {

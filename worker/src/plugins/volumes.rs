@@ -188,7 +188,7 @@ impl VolumeDrivers {
             let size = volume.size();
             volume.remove().map(|()| size)
         };
-        let removed = tokio::task::spawn_blocking(remove).await;
+        let removed = weft_proto::task::spawn_blocking(remove).await;
         Ok(removed
             .map_err(|error| failed("remove", &self.0.volumes.data(&name))(error.into()))??)
     }

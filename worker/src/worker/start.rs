@@ -294,7 +294,7 @@ struct Wireguard {
 
 async fn choose(config: WireguardConfig, run_dir: PathBuf) -> Result<Choice, StartError> {
     let chosen = move || Choice::new(config).map(|choice| choice.keeping_lanes(&run_dir));
-    let chosen = tokio::task::spawn_blocking(chosen).await;
+    let chosen = weft_proto::task::spawn_blocking(chosen).await;
     // The task can only fail by a panic, which is propagated.
     let choice = chosen.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))?;
     tracing::info!(

@@ -78,7 +78,7 @@ async fn get(
 ) -> Result<(StatusCode, Option<Value>), Box<dyn Error + Send + Sync>> {
     let stream = TokioIo::new(UnixStream::connect(socket).await?);
     let (mut sender, connection) = http1::handshake(stream).await?;
-    tokio::spawn(connection);
+    weft_proto::task::spawn(connection);
     let request = Request::get(path).header(HOST, "docker").body(String::new())?;
     let (head, body) = sender.send_request(request).await?.into_parts();
     let body = Limited::new(body, ANSWER_MAX).collect().await?.to_bytes();

@@ -117,7 +117,7 @@ pub(super) async fn announce(core: &Core, ends: Vec<(FaultId, End)>, request: &s
     let told = others.map(|node| {
         let channel = spared_channel(&core.identity, node.description.address);
         let telling = timeout(ANNOUNCE_FOR, tell(channel, ends.clone(), request.to_owned()));
-        tokio::spawn(core.closing.clone().run_until_cancelled_owned(telling))
+        weft_proto::task::spawn(core.closing.clone().run_until_cancelled_owned(telling))
     });
     let _ = timeout(ANNOUNCE_WAIT, join_all(told.collect::<Vec<_>>())).await;
 }

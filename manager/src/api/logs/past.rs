@@ -55,10 +55,9 @@ pub(super) async fn send(
         let (manager, question) =
             (manager.clone(), v1::AgentLogsRequest { follow: false, ..question.clone() });
         let (lines, receiver) = mpsc::channel(QUEUE);
-        let reading =
-            tokio::spawn(
-                async move { TaskLog::new(&manager, source, question, &lines).run().await },
-            );
+        let reading = weft_proto::task::spawn(async move {
+            TaskLog::new(&manager, source, question, &lines).run().await
+        });
         (receiver, AbortOnDropHandle::new(reading))
     };
     sources.sort_by_key(|(begins, _)| Reverse(*begins));

@@ -117,7 +117,7 @@ pub(super) async fn on_disk<T: Send + 'static, E: Into<Failure> + Send + 'static
     work: impl FnOnce(&Volumes) -> Result<T, E> + Send + 'static,
 ) -> Result<T, Failure> {
     let volumes = context.volumes.clone();
-    tokio::task::spawn_blocking(move || work(&volumes)).await?.map_err(Into::into)
+    weft_proto::task::spawn_blocking(move || work(&volumes)).await?.map_err(Into::into)
 }
 
 /// Returns the bytes that arriving volumes may take.

@@ -37,7 +37,7 @@ impl Dial for GrpcDial {
         let requests = ReceiverStream::new(outgoing).map(|message: FromWorker| message.to_wire());
         let mut responses =
             client.session(requests).await.map_err(|status| ended(manager, &status))?.into_inner();
-        tokio::spawn(async move {
+        weft_proto::task::spawn(async move {
             loop {
                 let message = match responses.message().await {
                     Ok(Some(message)) => ToWorker::from_wire(message).map_err(Ended::from),

@@ -18,7 +18,7 @@ pub(super) struct Heartbeats {
 impl Heartbeats {
     pub(super) fn start(up: mpsc::Sender<FromWorker>, interval: Duration) -> Self {
         let (results, sent) = mpsc::channel(UNCONFIRMED_MAX);
-        let task = tokio::spawn(async move {
+        let task = weft_proto::task::spawn(async move {
             let mut beat = tokio::time::interval(interval);
             beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
             while let Ok(result) = results.reserve().await {

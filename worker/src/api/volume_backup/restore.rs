@@ -36,7 +36,7 @@ pub(super) async fn run(
     let scratch = scratch(&sources, WITHOUT_SPACE).await?;
     let (archive, input, _) = pipe();
     // After an error of the stream, the archive is incomplete.
-    let _feeder = AbortOnDropHandle::new(tokio::spawn(async move {
+    let _feeder = AbortOnDropHandle::new(weft_proto::task::spawn(async move {
         while input.send(data.into()).await.is_ok()
             && let Ok(Some(part)) = parts.message().await
         {

@@ -59,7 +59,7 @@ pub(super) async fn stop(sources: &Sources, user: &User) -> Result<Option<Restar
     };
     let local = Arc::clone(sources.local()?);
     let restart = async move { local.restart(None, container.id, None).await.map_err(own::status) };
-    let restart = tokio::spawn(restart);
+    let restart = weft_proto::task::spawn(restart);
     while is_running(&sources.runtime.status(&user.id).await.map_err(refusal::status)?.phase) {
         if restart.is_finished() {
             restart.await.map_err(internal)??;

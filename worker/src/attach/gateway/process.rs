@@ -58,7 +58,7 @@ impl GatewayProcess {
 
 async fn call(run_dir: &Path, config: Option<Config>, last: Statuses) -> io::Result<Statuses> {
     let socket = run_dir.join(SOCKET);
-    tokio::task::spawn_blocking(move || {
+    weft_proto::task::spawn_blocking(move || {
         configure(&UnixStream::connect(socket)?, config.as_ref(), &last)
     })
     .await?

@@ -30,7 +30,7 @@ pub async fn gather(worker: &Worker) -> Firewall {
     let filters_relayed_ipv6 =
         is_relayed && fs::read_to_string(BRIDGED_IPV6).is_ok_and(|it| it.trim() == "1");
     let test = move || probe::forwarding(&dataplane, &chains(Hook::Forward)?);
-    let tested = tokio::task::spawn_blocking(test).await.map_err(|error| error.to_string());
+    let tested = weft_proto::task::spawn_blocking(test).await.map_err(|error| error.to_string());
     let tested = tested.and_then(|tested| tested.map_err(|error| error.to_string()));
     let untested = tested.as_ref().err().cloned();
     Firewall {

@@ -127,7 +127,7 @@ impl Plan {
         };
         let ended = Arc::new(AtomicBool::new(false));
         let until = Arc::clone(&ended);
-        let here = tokio::task::spawn_blocking(move || probe.run_while(&until));
+        let here = weft_proto::task::spawn_blocking(move || probe.run_while(&until));
         let answer = others.await;
         ended.store(true, Ordering::Relaxed);
         match here.await {

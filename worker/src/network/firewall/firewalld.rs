@@ -82,7 +82,7 @@ impl Firewalld {
             timeout(TIMEOUT, bus).await.unwrap_or_else(|it| Err(io::Error::from(it).into()))?;
         let (mut messages, (signal, signals)) = (MessageStream::from(&bus), watch::channel(()));
         // Signals that nobody reads would hold up the answers to calls.
-        let _reader = AbortOnDropHandle::new(tokio::spawn(async move {
+        let _reader = AbortOnDropHandle::new(weft_proto::task::spawn(async move {
             while let Some(Ok(message)) = messages.next().await {
                 signal.send_if_modified(|()| message.message_type() == message::Type::Signal);
             }

@@ -52,7 +52,8 @@ async fn update_legacy(wanted: &Wanted) -> Option<String> {
     if !forwards && !wanted.is_complete {
         return None;
     }
-    let kept = tokio::task::spawn_blocking(move || legacy::keep_exception(forwards)).await.ok()?;
+    let kept =
+        weft_proto::task::spawn_blocking(move || legacy::keep_exception(forwards)).await.ok()?;
     kept.err().map(|error| error.to_string())
 }
 

@@ -35,7 +35,7 @@ impl Process {
     /// Kills the process if it hangs: it would block all callers, and may forward nothing.
     pub async fn end_if_hung(&mut self) {
         let run_dir = self.run_dir.clone();
-        let answer = tokio::task::spawn_blocking(move || Client::connect(&run_dir)?.get());
+        let answer = weft_proto::task::spawn_blocking(move || Client::connect(&run_dir)?.get());
         if timeout(ANSWER_WITHIN, answer).await.is_err() {
             self.supervisor.kill().await;
         }

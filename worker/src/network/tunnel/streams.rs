@@ -52,7 +52,7 @@ pub struct Streams {
 /// Returns the status of `weft wire`, if it runs.
 pub async fn engine_status(run_dir: &Path) -> Option<Status> {
     let run_dir = run_dir.to_owned();
-    tokio::task::spawn_blocking(move || Client::connect(&run_dir)?.status()).await.ok()?.ok()
+    weft_proto::task::spawn_blocking(move || Client::connect(&run_dir)?.status()).await.ok()?.ok()
 }
 
 impl Streams {
@@ -156,7 +156,7 @@ impl Streams {
     async fn hand_over(&self, socket: OwnedFd, handover: Handover) -> io::Result<()> {
         let run_dir = self.run_dir.clone();
         let adopt = move || Client::connect(&run_dir)?.adopt(socket.as_fd(), handover);
-        tokio::task::spawn_blocking(adopt).await?.map_err(io::Error::other)
+        weft_proto::task::spawn_blocking(adopt).await?.map_err(io::Error::other)
     }
 }
 

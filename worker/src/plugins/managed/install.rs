@@ -57,7 +57,7 @@ fn exists(plugin: &Installed) -> Rejected {
 pub(super) async fn discard(store: &Arc<Store>, image: Digest) {
     let store = Arc::clone(store);
     let remove = move || store.remove(&image.to_string(), true, &BTreeSet::new()).map(drop);
-    if let Ok(Err(error)) = tokio::task::spawn_blocking(remove).await {
+    if let Ok(Err(error)) = weft_proto::task::spawn_blocking(remove).await {
         tracing::warn!(%error, "failed to remove the files of a plugin");
     }
 }

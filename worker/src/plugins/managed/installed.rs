@@ -247,7 +247,7 @@ impl Installed {
     pub(super) fn supervise(self: &Arc<Self>) -> Supervisor {
         let (plugin, cancel) = (Arc::clone(self), self.home.shutdown.child_token());
         let cancelled = cancel.clone();
-        let task = tokio::spawn(async move {
+        let task = weft_proto::task::spawn(async move {
             let mut delay = DELAYS.0;
             loop {
                 let began = Instant::now();

@@ -142,7 +142,7 @@ impl VolumeDrivers {
             return reply.map_err(|error| error.to_string());
         }
         lock(&self.0.late).insert(driver.clone());
-        tokio::spawn(async move {
+        weft_proto::task::spawn(async move {
             // Nobody waits for the reply any more.
             let _ = timeout(LATE_MAX, asked).await;
             lock(&me.0.late).remove(&driver);

@@ -95,7 +95,7 @@ impl VolumeDrivers {
         lock(&self.0.active).insert(pair);
         let (name, path) = (name.to_owned(), file.clone());
         // A task of its own, so that Unmount cannot overtake the call.
-        let mount = tokio::spawn(async move {
+        let mount = weft_proto::task::spawn(async move {
             let _calling = calling;
             mount_at(&plugin, &name, &path).await
         });
@@ -117,7 +117,7 @@ impl VolumeDrivers {
         let mut tasks = Vec::new();
         for name in names {
             let me = self.clone();
-            tasks.push(tokio::spawn(async move {
+            tasks.push(weft_proto::task::spawn(async move {
                 let _calling = me.lock(&name).await;
                 if let Err(error) = me.unmount_ended(&name).await {
                     tracing::warn!(volume = name, %error, "failed to unmount the volume, retrying");
@@ -148,7 +148,7 @@ impl VolumeDrivers {
         calling: OwnedMutexGuard<()>,
     ) -> JoinHandle<Result<OwnedMutexGuard<()>, Error>> {
         let (me, name) = (self.clone(), name.to_owned());
-        tokio::spawn(async move { me.unmount_ended(&name).await.map(|()| calling) })
+        weft_proto::task::spawn(async move { me.unmount_ended(&name).await.map(|()| calling) })
     }
 
     /// Ends the mounts of a volume that no container uses. The caller holds the volume's lock.
@@ -204,7 +204,8 @@ async fn mount_at(plugin: &Plugin, name: &str, file: &Path) -> Result<(), Error>
     record.path = plugin.on_host(Path::new(&reply.mountpoint));
     // On another thread, because the plugin may also serve the file system.
     let path = record.path.clone();
-    let is_there = tokio::task::spawn_blocking(|| path.is_some_and(|path| path.is_dir())).await;
+    let is_there =
+        weft_proto::task::spawn_blocking(|| path.is_some_and(|path| path.is_dir())).await;
     if !is_there.unwrap_or(false) {
         let path = escape(&reply.mountpoint, 200);
         return Err(plugin.error(format!("Mount: the host has no directory {path}")).into());
