@@ -8,14 +8,10 @@ use weft_manager::ManagerTimings;
 const SHORT: &str = "WEFT_SHORT_TIMERS";
 
 pub(super) fn of_manager() -> ManagerTimings {
-    if !cfg!(debug_assertions) || std::env::var_os(SHORT).is_none() {
+    if !weft_worker::runtime::failpoint::IS_DEBUG_BUILD || std::env::var_os(SHORT).is_none() {
         return ManagerTimings::default();
     }
     // Raft keeps its timers: with shorter ones, a busy machine would do nothing but elect.
-    ManagerTimings {
-        heartbeat: Duration::from_millis(500),
-        silent: Duration::from_secs(2),
-        down: Duration::from_secs(3),
-        ..ManagerTimings::default()
-    }
+    // More heartbeats would cost the tests more time than they save.
+    ManagerTimings { down: Duration::from_secs(4), ..ManagerTimings::default() }
 }

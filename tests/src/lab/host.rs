@@ -3,6 +3,7 @@
 use std::{
     cell::{Cell, RefCell},
     fs,
+    os::unix::net::UnixStream,
     path::{Path, PathBuf},
     process::{Child, Stdio},
     time::Duration,
@@ -16,10 +17,10 @@ use weft_lab::Cgroups;
 
 use super::{
     TIMEOUT,
-    command::{Output, weft_binary},
+    command::{Output, built, weft_binary},
     namespaces::Namespaces,
-    switch,
-    wait::eventually,
+    query, switch,
+    wait::{eventually, is_polling},
 };
 
 pub struct Host {
@@ -29,6 +30,7 @@ pub struct Host {
     cgroups: Cgroups,
     daemon: RefCell<Option<Child>>,
     own_clock: Cell<bool>,
+    has_real_timers: Cell<bool>,
     /// Program of the daemon and the command line.
     program: RefCell<PathBuf>,
     /// Environment variables (`K=V`) for the next start of the daemon.
@@ -92,6 +94,7 @@ impl Host {
             cgroups,
             daemon,
             own_clock: Cell::default(),
+            has_real_timers: Cell::default(),
             program,
             environment,
         }
@@ -162,10 +165,10 @@ impl Host {
         self.environment.borrow_mut().push(format!("SSL_CERT_FILE={}", file.display()));
     }
 
-    /// From its next start, the daemon takes a silent node for down after 3 seconds instead of 8.
-    /// Release builds, and releases before 0.4.0, ignore this.
-    pub fn shorten_timers(&self) {
-        self.environment.borrow_mut().push("WEFT_SHORT_TIMERS=1".to_owned());
+    /// From its next start, the daemon takes a silent node for down after 8 seconds, as a
+    /// release build always does. Otherwise it has short timers.
+    pub fn use_real_timers(&self) {
+        self.has_real_timers.set(true);
     }
 
     /// Starts the daemon and waits until it responds.
@@ -183,6 +186,9 @@ impl Host {
             {
                 panic!("the daemon of {} ended: {status}", self.name());
             }
+            let socket =
+                format!("/proc/{}/root{}/weft.sock", self.holder(), self.run_dir().display());
+            UnixStream::connect(socket).map_err(|error| error.to_string())?;
             self.weft(&["info"]).text()
         });
     }
@@ -260,6 +266,7 @@ impl Host {
         let log = log.expect("the log can be written");
         self.namespaces
             .command(&argv)
+            .envs((!self.has_real_timers.get()).then_some(("WEFT_SHORT_TIMERS", "1")))
             .stdout(log.try_clone().expect("the log can be shared"))
             .stderr(Stdio::from(log))
             .spawn()
@@ -308,7 +315,13 @@ impl Host {
         let program = self.program.borrow().display().to_string();
         let mut argv = vec![program.as_str()];
         argv.extend(args);
-        let mut output = self.namespaces.run(&argv, &[("WEFT_HOST", &self.uri())]);
+        let is_like_library = *self.program.borrow() == built("weft");
+        let answer = match is_polling() && is_like_library {
+            true => query::run(&self.run_dir().join("weft.sock"), args),
+            false => None,
+        };
+        let mut output =
+            answer.unwrap_or_else(|| self.namespaces.run(&argv, &[("WEFT_HOST", &self.uri())]));
         output.command = format!("{}# weft {}", self.name(), args.join(" "));
         output
     }

@@ -13,6 +13,7 @@ mod namespaces;
 pub mod netns;
 pub mod pebble;
 mod plugin;
+mod query;
 pub mod registry;
 pub(crate) mod request;
 mod rootfs;
@@ -81,8 +82,7 @@ impl Lab {
     /// Like [`Self::new`], and starts all daemons.
     pub fn started(name: &str, count: usize) -> Self {
         let lab = Self::new(name, count);
-        lab.hosts().for_each(|host| host.start_with(&[]));
-        lab.hosts().for_each(Host::wait_until_ready);
+        lab.start_all();
         lab
     }
 
@@ -92,6 +92,20 @@ impl Lab {
         let lab = Self::started(name, managers + workers);
         lab.found(managers, workers);
         lab
+    }
+
+    /// Like [`Self::cluster`], for a test that depends on the timers of a release build.
+    pub fn cluster_with_real_timers(name: &str, managers: usize, workers: usize) -> Self {
+        let lab = Self::new(name, managers + workers);
+        lab.hosts().for_each(Host::use_real_timers);
+        lab.start_all();
+        lab.found(managers, workers);
+        lab
+    }
+
+    fn start_all(&self) {
+        self.hosts().for_each(|host| host.start_with(&[]));
+        self.hosts().for_each(Host::wait_until_ready);
     }
 
     /// Creates a cluster of hosts whose daemons are running.

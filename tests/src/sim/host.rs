@@ -158,7 +158,7 @@ impl Host {
 /// waits.
 pub(super) fn runtime() -> Runtime {
     // A step must be whole milliseconds, the resolution of the runtime's timers.
-    debug_assert!(millis(TICK) > 0);
+    assert!(millis(TICK) > 0);
     Builder::new_current_thread()
         .enable_time()
         .start_paused(true)

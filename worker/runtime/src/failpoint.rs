@@ -10,10 +10,14 @@
 #[macro_export]
 macro_rules! failpoint {
     ($name:literal) => {
-        #[cfg(debug_assertions)]
-        $crate::failpoint::passed($name);
+        if $crate::failpoint::IS_DEBUG_BUILD {
+            $crate::failpoint::passed($name);
+        }
     };
 }
+
+/// Whether the hooks for tests are on. Most other crates have no debug assertions in any build.
+pub const IS_DEBUG_BUILD: bool = cfg!(debug_assertions);
 
 /// Environment variable with the name of the point at which to die.
 pub const POINT: &str = "WEFT_FAILPOINT";
@@ -26,7 +30,7 @@ pub const HOLDS: &str = "WEFT_HOLDS";
 /// In a debug build, waits while a test keeps a file of this name, into which it writes `held`.
 pub async fn hold(name: &str) {
     use std::io::Write;
-    let Some(directory) = std::env::var_os(HOLDS).filter(|_| cfg!(debug_assertions)) else {
+    let Some(directory) = std::env::var_os(HOLDS).filter(|_| IS_DEBUG_BUILD) else {
         return;
     };
     let path = std::path::Path::new(&directory).join(name);
@@ -41,7 +45,6 @@ pub async fn hold(name: &str) {
 }
 
 /// Implements [`failpoint!`](crate::failpoint), which is the only caller.
-#[cfg(debug_assertions)]
 pub fn passed(name: &str) {
     if let Some(list) = std::env::var_os(LIST) {
         append_name(name, list.as_ref());
@@ -56,7 +59,6 @@ pub fn passed(name: &str) {
 }
 
 /// Writes each name with one call, so that several threads and processes can share the file.
-#[cfg(debug_assertions)]
 fn append_name(name: &str, list: &std::path::Path) {
     use std::io::Write;
     let file = std::fs::OpenOptions::new().append(true).create(true).open(list);
