@@ -11,6 +11,7 @@ parts=(
   'guards test(/^guards::.*holds_or_the_user_is_told/)'
   'upgrades test(/^(upgrade|promise|cluster_upgrade|guards)::/)'
   'seeds binary(simulation)'
+  'known-faults binary(storm) & test(/^operator::survey::/)'
   'operator binary(storm) & test(/^operator::/)'
   'moves binary(storm) & test(/^moves::/)'
   'storm binary(storm)'

@@ -14,7 +14,7 @@ pub use lab::{
     container::Container,
     docker::Docker,
     host::Host,
-    netns::{enter, inside},
+    netns::{enter, inside, try_inside},
     pebble::Pebble,
     registry::{ARCHITECTURE, MockRegistry, Registry},
     request::requests,

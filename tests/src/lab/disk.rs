@@ -33,6 +33,21 @@ impl Host {
         });
     }
 
+    /// Makes the disk refuse writes, as after an error, until the power is cut.
+    pub fn break_disk(&self) {
+        self.at_disk(
+            "mountpoint -q $state; mount -o remount,abort $state || ! touch $state/filler",
+        );
+    }
+
+    /// Takes free space of the disk until this much is left. [`Self::fill_disk`] gives it back.
+    pub fn leave_free(&self, mebibytes: u32) {
+        self.at_disk(&format!(
+            "mountpoint -q $state; rm -f $state/filler
+             fallocate -l $(($(stat -fc '%a * %S' $state) - ({mebibytes} << 20))) $state/filler"
+        ));
+    }
+
     /// Pauses or resumes all processes of the host, as a hypervisor may.
     pub fn suspend(&self, is_suspended: bool) {
         let signal = if is_suspended { Signal::SIGSTOP } else { Signal::SIGCONT };

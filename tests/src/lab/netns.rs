@@ -12,9 +12,15 @@ pub fn enter(pid: u32) {
 
 /// Runs `work` in the network namespace of a process.
 pub fn inside<T: Send>(pid: u32, work: impl FnOnce() -> T + Send) -> T {
+    try_inside(pid, work).expect("the process runs")
+}
+
+/// Like [`inside`], for a process that may have ended.
+pub fn try_inside<T: Send>(pid: u32, work: impl FnOnce() -> T + Send) -> Option<T> {
+    let namespace = File::open(format!("/proc/{pid}/ns/net")).ok()?;
     let entered = || {
-        enter(pid);
+        setns(namespace, CloneFlags::CLONE_NEWNET).expect("the test runs as root");
         work()
     };
-    thread::scope(|scope| scope.spawn(entered).join().expect("the work does not panic"))
+    Some(thread::scope(|scope| scope.spawn(entered).join().expect("the work does not panic")))
 }

@@ -28,6 +28,15 @@ impl Lab {
         self.outside(&format!("ip link set vpn{n} nomaster"));
     }
 
+    /// Drops a share of the packets that the VPN carries to host `n`.
+    pub fn lose_in_vpn(&self, n: usize, percent: u32) {
+        self.switch.sh(&format!(
+            "nft 'add table bridge lossy{n}; flush table bridge lossy{n}
+             table bridge lossy{n} {{ chain ways {{ type filter hook forward priority 0
+               oifname vpn{n} numgen random mod 100 < {percent} drop; }}; }}'"
+        ));
+    }
+
     /// Removes the interface of host `n`, if it has one.
     pub fn stop_vpn(&self, n: usize) {
         self.outside(&format!("ip link del vpn{n}"));

@@ -2,14 +2,20 @@
 //! fail, and judges the outcome from outside.
 //!
 //! [`draw`] turns a seed into a script, of the lines in [`repertoire`]. [`play`] carries it out in a
-//! [`world`], with [`faults`] and edits of a [`stack`] file. [`records`] and [`settle`] judge, the
-//! latter with the help of [`repair`]. [`shrink`] shortens a script that fails.
+//! [`world`], with [`typing`], [`maintenance`], [`faults`] and edits of a [`stack`] file. The judges
+//! are [`records`], [`intent`], [`visitor`], [`guards`], [`keys`] and [`alerts`]; [`settle`] asks them
+//! all, with the help of [`repair`]. [`shrink`] shortens a script that fails. [`coverage`] and
+//! [`survey`] test the operator itself.
 //! [`paths`] cuts links among five hosts instead.
 
+mod alerts;
 mod coverage;
 mod draw;
 mod faults;
+mod guards;
+mod intent;
 mod keys;
+mod maintenance;
 mod paths;
 mod play;
 mod records;
@@ -18,9 +24,18 @@ mod repertoire;
 mod settle;
 mod shrink;
 mod stack;
+mod survey;
+mod typing;
+mod visitor;
 mod world;
 
-use std::time::{Duration, Instant};
+use std::{
+    collections::BTreeSet,
+    fmt,
+    path::PathBuf,
+    sync::{Arc, Mutex},
+    time::{Duration, Instant},
+};
 
 use weft_tests::setting;
 
@@ -42,6 +57,13 @@ enum Verdict {
     FalseHealth,
     FormerKeyWorks,
     FalseSuccess,
+    WrongServices,
+    OpenGuard,
+    ForeignData,
+    MissingRight,
+    LostAlert,
+    UntoldFault,
+    NeedlessMove,
     /// A daemon, the command line or the lab has panicked.
     Panic,
 }
@@ -50,6 +72,39 @@ enum Verdict {
 struct Failure {
     verdict: Verdict,
     evidence: String,
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?}: {}", self.verdict, self.evidence)
+    }
+}
+
+/// Weft does not keep the rules behind these verdicts yet, so only a survey looks for them.
+const NOT_ENFORCED: [Verdict; 2] = [Verdict::UntoldFault, Verdict::NeedlessMove];
+
+/// What the scripts of one test share.
+#[derive(Clone, Default)]
+struct Run {
+    /// The program of the hosts, if it is not the one under test.
+    program: Option<PathBuf>,
+    survey: Option<survey::Survey>,
+    /// The names of the commands that have succeeded.
+    succeeded: Arc<Mutex<BTreeSet<String>>>,
+}
+
+impl Run {
+    fn judges(&self, verdict: Verdict) -> bool {
+        self.survey.is_some() || !NOT_ENFORCED.contains(&verdict)
+    }
+
+    fn note_success(&self, line: &str) {
+        self.succeeded.lock().expect("lock is not poisoned").insert(coverage::name_of(line));
+    }
+
+    fn has_succeeded(&self, name: &str) -> bool {
+        self.succeeded.lock().expect("lock is not poisoned").contains(name)
+    }
 }
 
 type Judged<T = ()> = Result<T, Failure>;
@@ -63,14 +118,20 @@ impl Verdict {
 #[test]
 fn fixed_seeds() {
     for seed in [1, 2] {
-        assert!(passes(&format!("seed-{seed}"), draw::script(seed, 4), 0), "seed {seed} fails");
+        assert!(
+            passes(&format!("seed-{seed}"), draw::script(seed, 4), 0, &Run::default()),
+            "seed {seed} fails"
+        );
     }
 }
 
 #[test]
 fn top_sees_a_lost_node_that_the_managers_cannot_record() {
     let script = ["found 3", "fill-disk n1", "fill-disk n3", "power-cut n2; wait 3000", "settle"];
-    assert!(passes("unrecorded", script.map(str::to_owned).into(), 0), "the script fails");
+    assert!(
+        passes("unrecorded", script.map(str::to_owned).into(), 0, &Run::default()),
+        "the script fails"
+    );
 }
 
 #[test]
@@ -82,18 +143,24 @@ fn restored_managers_learn_of_a_task_that_ended_under_an_earlier_daemon() {
         "kill-daemon n3; settle",
         "restore-cluster",
     ];
-    assert!(passes("forgotten", script.map(str::to_owned).into(), 0), "the script fails");
+    assert!(
+        passes("forgotten", script.map(str::to_owned).into(), 0, &Run::default()),
+        "the script fails"
+    );
 }
 
 #[test]
-#[ignore = "soak: takes ten minutes"]
+#[ignore = "soak: takes twenty minutes"]
 fn fresh_seeds() {
     let end = Instant::now() + Duration::from_secs(setting(SECONDS).unwrap_or(600));
     let first = setting(SEED).unwrap_or_else(|| rand::random::<u32>().into());
     let seeds = (first..).take_while(|seed| *seed == first || Instant::now() < end);
-    let fails = |seed: &u64| !passes(&format!("seed-{seed}"), draw::script(*seed, ROUNDS), 600);
+    let run = Run::default();
+    let fails =
+        |seed: &u64| !passes(&format!("seed-{seed}"), draw::script(*seed, ROUNDS), 600, &run);
     let failed = Vec::from_iter(seeds.filter(fails));
     assert!(failed.is_empty(), "these values of {SEED} fail: {failed:?}");
+    coverage::require_success_of_all(&run, first);
 }
 
 #[test]
@@ -101,23 +168,27 @@ fn fresh_seeds() {
 fn replay() {
     let script = std::env::var(SCRIPT).expect(SCRIPT);
     let lines = script.lines().map(str::trim).filter(|line| !line.is_empty());
-    assert!(passes("replay", lines.map(str::to_owned).collect(), 0), "the script fails");
+    assert!(
+        passes("replay", lines.map(str::to_owned).collect(), 0, &Run::default()),
+        "the script fails"
+    );
 }
 
 /// Plays a script. If it fails, shrinks it for some time, and prints it as a shell command.
-fn passes(name: &str, mut script: Vec<String>, shrink_seconds: u64) -> bool {
+fn passes(name: &str, mut script: Vec<String>, shrink_seconds: u64, run: &Run) -> bool {
     println!("{name} begins");
-    let Err((played, failure)) = play::script(name, &script) else {
+    let Err((played, failure)) = play::script(name, &script, run) else {
         println!("{name} passes");
         return true;
     };
-    println!("{name} fails: {:?}: {}", failure.verdict, failure.evidence);
+    println!("{name} fails: {failure}");
     script.truncate(played);
     let time = Duration::from_secs(setting(SHRINK_SECONDS).unwrap_or(shrink_seconds));
     let end = Instant::now() + time;
     let script = shrink::shrink(script, |shorter| {
         Instant::now() < end
-            && play::script("shrinking", shorter).is_err_and(|it| it.1.verdict == failure.verdict)
+            && play::script("shrinking", shorter, run)
+                .is_err_and(|it| it.1.verdict == failure.verdict)
     });
     let program = std::env::var(world::PROGRAM).map(|it| format!("{}={it} ", world::PROGRAM));
     println!(

@@ -1,10 +1,63 @@
-//! Compares what the operator draws with the definition of the command line.
+//! Compares what the operator draws with the definition of the command line, and with what has
+//! succeeded: a command that is always refused tests nothing.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::LazyLock,
+};
 
 use clap::Command;
 
-use super::{draw, repertoire::EXCUSED};
+use super::{Run, draw, passes, repertoire::EXCUSED};
+
+/// Number of clusters on which a command may fail before that fails the run.
+const ATTEMPTS: u64 = 8;
+
+static WEFT: LazyLock<Command> =
+    LazyLock::new(|| weft_cli::parse::command(weft_daemon::args::add_to));
+
+/// Returns the name of the command in `weft LINE`, such as `volume move`.
+pub fn name_of(line: &str) -> String {
+    let mut command = &*WEFT;
+    let mut path = Vec::new();
+    for word in line.split(' ') {
+        if let Some(inner) = command.find_subcommand(word) {
+            path.push(inner.get_name());
+            command = inner;
+        }
+    }
+    path.join(" ")
+}
+
+/// Draws the commands that have not succeeded in a run again, on clusters without random faults.
+/// Panics unless each succeeds there.
+pub fn require_success_of_all(run: &Run, seed: u64) {
+    let names = |line: &str| {
+        Vec::from_iter(
+            line.split("; ").filter_map(|step| Some(name_of(step.split_once("weft ")?.1))),
+        )
+    };
+    let mut missing = BTreeSet::from_iter(drawn(&mut WEFT.clone()).into_keys());
+    let mut lines = draw::lines(seed);
+    for attempt in 0..=ATTEMPTS {
+        missing.retain(|name| !run.has_succeeded(name));
+        println!("without a success so far: {missing:?}");
+        if missing.is_empty() || attempt == ATTEMPTS {
+            break;
+        }
+        let mut script = vec![format!("found {}", [3, 1][attempt as usize % 2])];
+        let mut left = missing.clone();
+        while !left.is_empty() {
+            let line = lines.next().expect("the series is endless");
+            if names(&line).iter().filter(|name| left.remove(*name)).count() > 0 {
+                script.push(line);
+                script.extend((script.len() % 5 == 0).then(|| "settle".to_owned()));
+            }
+        }
+        assert!(passes(&format!("rest-{attempt}"), script, 0, run), "the script fails");
+    }
+    assert!(missing.is_empty(), "these commands never succeed: {missing:?}");
+}
 
 #[test]
 fn every_command_is_drawn_or_excused() {

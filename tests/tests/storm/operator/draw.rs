@@ -23,7 +23,7 @@ pub fn script(seed: u64, rounds: usize) -> Vec<String> {
             let delay = 25 << dice.random.random_range(0..6);
             script.push(match dice.random.random_range(0..10) {
                 0 | 1 => fault,
-                _ if first.contains("settle") => first,
+                _ if first.contains("settle") || !ends_with_command(&first) => first,
                 2 => format!("{first} &; wait {delay}; {fault}"),
                 3 | 4 => format!("{first} &; {second}"),
                 _ => first,
@@ -32,6 +32,18 @@ pub fn script(seed: u64, rounds: usize) -> Vec<String> {
         script.push("settle".to_owned());
     }
     script
+}
+
+fn ends_with_command(line: &str) -> bool {
+    line.rsplit("; ").next().is_some_and(|step| step.contains("weft "))
+}
+
+/// Returns an endless series of lines of commands, without regard to their weights.
+pub fn lines(seed: u64) -> impl Iterator<Item = String> {
+    let mut dice = Dice { random: StdRng::seed_from_u64(seed), home: "n1".to_owned() };
+    let all =
+        Vec::from_iter(COMMANDS.iter().flat_map(|(_, topic)| *topic).map(|(_, line)| (1, *line)));
+    std::iter::repeat_with(move || dice.line(&all))
 }
 
 struct Dice {

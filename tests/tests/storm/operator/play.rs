@@ -1,45 +1,26 @@
-//! Plays a script: gives the words with `@` their values, types the commands, and notes what each
-//! has promised.
+//! Plays a script: gives the words with `@` their values, and carries out each step.
 
 use std::{
-    fs,
     panic::{AssertUnwindSafe, catch_unwind},
-    process::Child,
     thread::sleep,
     time::Duration,
 };
 
-use nix::{
-    sys::signal::{Signal, kill},
-    unistd::Pid,
-};
-use tempfile::NamedTempFile;
 use weft_tests::{TIMEOUT, eventually};
 
 use super::{
-    Failure, Judged, Verdict,
+    Failure, Judged, Run, Verdict, alerts,
     faults::Harm,
     stack::{IMAGE, LEDGERS},
+    typing::{Outcome, Typist},
     world::{HOSTS, Node, World, number},
 };
 
-/// Time after which the operator stops waiting for a command, as for a task that no node can take.
-const COMMAND_SECONDS: u32 = 12;
-const UNLOCK_KEY: &str = "WFTKEY-";
-
-/// A command that has been started.
-pub struct Typed {
-    host: usize,
-    line: String,
-    child: Child,
-    output: NamedTempFile,
-}
-
 /// Plays a script on new hosts. A failure comes with the number of lines that were begun.
-pub fn script(name: &str, lines: &[String]) -> Result<(), (usize, Failure)> {
+pub fn script(name: &str, lines: &[String], run: &Run) -> Result<(), (usize, Failure)> {
     let (mut begun, mut judged) = (0, Ok(()));
     let ended = catch_unwind(AssertUnwindSafe(|| {
-        let mut world = World::new(name);
+        let mut world = World::new(name, run.clone());
         let last = lines.last().is_some_and(|it| it != "settle").then_some("settle");
         judged = lines.iter().map(String::as_str).chain(last).try_for_each(|line| {
             begun += 1;
@@ -58,18 +39,22 @@ pub fn script(name: &str, lines: &[String]) -> Result<(), (usize, Failure)> {
 impl World {
     fn step(&mut self, step: &str) -> Judged {
         self.log(step);
-        let step = if step.starts_with("weft ") { &format!("on @manager {step}") } else { step };
+        let lacks_host = step.starts_with("weft ") || step.starts_with("ci weft ");
+        let step = if lacks_host { &format!("on @manager {step}") } else { step };
         let Some(step) = self.resolve(step) else {
             self.log("  skipped: no host has that role");
             return Ok(());
         };
         match Vec::from_iter(step.split_whitespace())[..] {
-            ["on", host, "weft", ref args @ .., "&"] => self.start_command(number(host), args),
             ["on", host, "weft", ref args @ ..] => {
-                self.start_command(number(host), args);
-                self.finish_commands()?;
+                self.type_in(number(host), Typist::Root, args)?
             }
+            ["on", host, "ci", "weft", ref args @ ..] => {
+                self.type_in(number(host), Typist::Pipeline, args)?
+            }
+            ["laptop", "weft", ref args @ ..] => self.maintain(args)?,
             ["edit", verb, part, ref args @ ..] => {
+                self.typed.iter_mut().for_each(|typed| typed.is_alone = false);
                 self.stack.edit(verb, part, args);
                 self.write("stack.yml", &self.stack.file());
             }
@@ -80,6 +65,12 @@ impl World {
             ref words => self.fault(words)?,
         }
         Ok(())
+    }
+
+    fn type_in(&mut self, host: usize, typist: Typist, args: &[&str]) -> Judged {
+        let in_background = args.strip_suffix(&["&"]);
+        self.start_command(host, typist, in_background.unwrap_or(args));
+        if in_background.is_some() { Ok(()) } else { self.finish_commands() }
     }
 
     /// Creates the cluster, its services, and a first backup of everything.
@@ -94,10 +85,20 @@ impl World {
         for (n, invitation) in [2, 3].map(|n| (n, self.invitation(1, role(n)))) {
             insist(n, &format!("cluster join {}", invitation.expect("a join token")));
         }
-        insist(1, "stack deploy --detach -c stack.yml shop");
-        insist(1, &format!("service create --detach {}", self.stack.store()));
+        insist(1, &format!("alert add receiver http://{}/", alerts::ADDRESS));
+        let orders = [
+            format!("service create --detach {}", self.stack.store()),
+            "stack deploy -c stack.yml shop".to_owned(),
+        ];
+        for line in &orders {
+            insist(1, line);
+        }
+        for line in &orders {
+            self.intent.hears(&Outcome::example(line, 0), &self.stack);
+            self.guards.hears(&Outcome::example(line, 0), &self.stack);
+        }
         self.settle()?;
-        for (volume, _) in LEDGERS {
+        for volume in LEDGERS {
             self.step(&format!("weft volume backup -o {volume}.tar {volume} &"))?;
         }
         self.step("weft cluster backup cluster.backup")
@@ -117,7 +118,7 @@ impl World {
                 "worker" => node(|it| it.manager_status.is_empty())?,
                 // The host on which the volume was last written.
                 volume @ ("data" | "files") => self.witness.accounts[volume].node.clone(),
-                part @ ("db" | "web" | "job") => format!("shop_{}", self.stack.key(part)),
+                part @ ("db" | "web" | "job") => self.stack.service(part),
                 "store" => self.stack.store(),
                 "image" => IMAGE.to_owned(),
                 "plugin" => self.plugin(),
@@ -134,105 +135,8 @@ impl World {
     }
 
     /// Chooses a manager without a call, which would keep two commands from starting together.
-    fn manager(&self) -> Option<usize> {
+    pub fn manager(&self) -> Option<usize> {
         let managers = HOSTS.filter(|n| self.is_awake(*n) && self.has_store(*n));
         managers.min_by_key(|n| self.harms.contains(&(*n, Harm::Offline)))
-    }
-
-    fn start_command(&mut self, host: usize, args: &[&str]) {
-        if !self.is_awake(host) {
-            return self.log("  skipped: the daemon is away");
-        }
-        let output = NamedTempFile::new_in(self.lab.dir()).expect("a file can be created");
-        let file = || output.as_file().try_clone().expect("the file can be shared");
-        let line = args.join(" ");
-        let child =
-            self.command(host, &line, COMMAND_SECONDS).stdout(file()).stderr(file()).spawn();
-        self.typed.push(Typed { host, line, child: child.expect("the command starts"), output });
-    }
-
-    /// Waits for the running commands, and judges what the ledgers have reported meanwhile.
-    pub fn finish_commands(&mut self) -> Judged {
-        let is_undisturbed = self.is_calm && self.typed.len() == 1;
-        let mut succeeded = Vec::new();
-        for Typed { host, line, mut child, output } in std::mem::take(&mut self.typed) {
-            // The timer of the command may have been stalled with its host.
-            let _ = kill(Pid::from_raw(child.id().cast_signed()), Signal::SIGCONT);
-            let code = child.wait().expect("the command is a child").code();
-            let said = fs::read_to_string(output).unwrap_or_default();
-            let end = code.map_or("interrupted".to_owned(), |code| code.to_string());
-            self.log(&format!("  `on n{host} weft {line:.100}` -> {end}\n{said}"));
-            if said.contains("panicked at") {
-                return Err(Verdict::Panic.because(said));
-            }
-            if let Some(key) = said.split_whitespace().find(|it| it.starts_with(UNLOCK_KEY)) {
-                self.write("input", key);
-                self.keys.push(key.to_owned());
-            }
-            self.has_new_root |= line.starts_with("cluster ca --rotate");
-            // A refusal changes nothing, but an error during a fault leaves the outcome open.
-            if code.is_none_or(|code| code == 0) || !self.is_calm {
-                let skipped = if line.starts_with("--node") { 2 } else { 0 };
-                // After a restore on another node, the former copy keeps its name.
-                let suffix = if said.contains("is not used any more") { "" } else { ".replaced-" };
-                let aside = self.witness.accounts.iter().filter(|(volume, account)| {
-                    let mut copies = self.copies(&format!("{volume}{suffix}"), volume).into_iter();
-                    copies.any(|copy| account.owed.missing_in(&copy) == 0)
-                });
-                let aside = Vec::from_iter(aside.map(|(volume, _)| *volume));
-                self.witness.hears(&Vec::from_iter(line.split(' ').skip(skipped)), &aside);
-            }
-            if code == Some(0) {
-                succeeded.push((host, line));
-            }
-        }
-        for (host, line) in succeeded {
-            self.note_success(host, &line);
-            if is_undisturbed && let Some(rest) = self.left_undone(host, &line) {
-                return Err(
-                    Verdict::FalseSuccess.because(format!("`weft {line}` succeeded, but {rest}"))
-                );
-            }
-        }
-        self.witness.judge()
-    }
-
-    /// Returns what a command that waits for its work has not done.
-    fn left_undone(&self, host: usize, line: &str) -> Option<&'static str> {
-        match Vec::from_iter(line.split(' '))[..] {
-            ["service", "scale", change] => {
-                let service = change.strip_suffix("=0")?;
-                let ledgers = LEDGERS.iter().flat_map(|(volume, _)| self.ledgers(volume));
-                let variables = String::from_iter(
-                    ledgers.flat_map(|pid| fs::read_to_string(format!("/proc/{pid}/environ"))),
-                );
-                let id = self
-                    .ask(host, &format!("service inspect -f {{{{.ID}}}} {service}"))
-                    .text()
-                    .ok()?;
-                // No command waits for a node that is away.
-                let ready = self.nodes().ok()?.1.iter().filter(|it| it.status == "Ready").count();
-                (ready == HOSTS.count() && variables.contains(&id))
-                    .then_some("its ledger still runs")
-            }
-            ["volume", "move", volume @ ("data" | "files"), node] => {
-                let is_owed = self.witness.accounts[volume].owed.count() > 0;
-                (is_owed && !self.keepers(volume).contains(&number(node)))
-                    .then_some("that node lacks the records")
-            }
-            _ => None,
-        }
-    }
-
-    fn note_success(&mut self, host: usize, line: &str) {
-        match Vec::from_iter(line.split(' '))[..] {
-            ["cluster", "backup", _] => self.backed_up_on = Some(host),
-            ["volume", "backup", .., "-o", file, volume] => {
-                // The journal was last read before the command began.
-                let owed = self.witness.accounts[volume].owed.clone();
-                self.archives.insert(file.to_owned(), (volume.to_owned(), owed));
-            }
-            _ => {}
-        }
     }
 }

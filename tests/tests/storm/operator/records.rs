@@ -8,7 +8,7 @@ use std::{
     path::Path,
 };
 
-use super::{Judged, Verdict, stack::LEDGERS};
+use super::{Judged, Verdict, stack::LEDGERS, typing::Outcome, world::World};
 
 /// The number of records of each writer.
 #[derive(Clone, Debug, Default)]
@@ -41,6 +41,70 @@ pub struct Account {
     pub node: String,
     /// A command has given up the data. Old and new copies may both report until the cluster settles.
     is_given_up: bool,
+    /// See [`Excuse::SetAside`].
+    may_be_set_aside: bool,
+    /// Records that are no longer served, and that some disk must have.
+    set_aside: Option<Records>,
+}
+
+/// What a command allows to happen to the records of a volume.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Excuse {
+    None,
+    /// Another copy may be served, if the records stay on some disk.
+    SetAside,
+    GivenUp,
+}
+
+impl Excuse {
+    /// Only a command that has succeeded, and names the data, gives it up. It was typed on `host`,
+    /// and the hosts `emptied` have lost a complete copy meanwhile.
+    pub fn of(outcome: &Outcome, volume: &str, host: usize, emptied: &[usize]) -> Self {
+        let asked = match outcome.words()[..] {
+            ["system", "reset", ..] if emptied.contains(&host) => Self::GivenUp,
+            _ if !outcome.has(volume) => return Self::None,
+            ["volume", "rm", ..] if !emptied.is_empty() => Self::GivenUp,
+            ["volume", "forget" | "bind", ..] => Self::GivenUp,
+            ["volume", "restore", _, file] if file.starts_with(volume) => Self::GivenUp,
+            ["volume", "restore", ..] => Self::SetAside,
+            _ => return Self::None,
+        };
+        match outcome.has_succeeded() {
+            true => asked,
+            false if outcome.is_unknown() => Self::SetAside,
+            false => Self::None,
+        }
+    }
+}
+
+impl Account {
+    fn put_aside(&mut self) {
+        self.set_aside = Some(std::mem::take(&mut self.owed));
+        self.may_be_set_aside = false;
+        self.is_given_up = true;
+    }
+}
+
+impl World {
+    /// Judges the reports since the last call, and looks for the records that were set aside.
+    pub fn judge_records(&mut self) -> Judged {
+        self.witness.judge()?;
+        for volume in LEDGERS {
+            let is_gone = self.keepers(volume).is_empty();
+            let account = self.witness.account(volume);
+            if is_gone && account.may_be_set_aside {
+                account.put_aside();
+            }
+            if let Some(records) = account.set_aside.take()
+                && records.count() > 0
+                && self.copies(volume, volume).iter().all(|copy| records.missing_in(copy) > 0)
+            {
+                let evidence = format!("{volume} was replaced, and no disk has its former records");
+                return Err(Verdict::LostRecords.because(evidence));
+            }
+        }
+        Ok(())
+    }
 }
 
 pub struct Witness {
@@ -55,12 +119,12 @@ impl Witness {
         let path = dir.join("journal");
         let made = fs::create_dir_all(dir).and_then(|()| fs::write(&path, ""));
         let journal = made.and_then(|()| File::open(path)).expect("the journal can be created");
-        let accounts = LEDGERS.map(|(volume, _)| (volume, Account::default())).into();
+        let accounts = LEDGERS.map(|volume| (volume, Account::default())).into();
         Self { journal: BufReader::new(journal), line: String::new(), accounts }
     }
 
     /// Judges the reports since the last call.
-    pub fn judge(&mut self) -> Judged {
+    fn judge(&mut self) -> Judged {
         loop {
             self.journal.read_line(&mut self.line).expect("the journal can be read");
             if !self.line.ends_with('\n') {
@@ -80,7 +144,9 @@ impl Witness {
         let has = Records(counts.map(|(id, n)| (id.into(), n.parse().expect("a count"))).collect());
         let account = self.accounts.get_mut(volume).expect("a volume of a ledger");
         let missing = account.owed.missing_in(&has);
-        if missing > 0 {
+        if missing > 0 && account.may_be_set_aside {
+            account.put_aside();
+        } else if missing > 0 {
             let (all, before) = (account.owed.count(), &account.node);
             return Err(Verdict::LostRecords.because(format!(
                 "{volume} is written on {node} without {missing} of the {all} records from {before}"
@@ -93,46 +159,62 @@ impl Witness {
         Ok(())
     }
 
-    /// Takes note of a command that may have been carried out. Only those listed here say that they
-    /// give up data. `prune` does not, and the restore of another volume's archive must have put the
-    /// former records aside: `aside` names the volumes for which that is so.
-    pub fn hears(&mut self, command: &[&str], aside: &[&str]) {
-        for (volume, account) in &mut self.accounts {
-            let gives_up = match command {
-                ["volume", "rm" | "forget" | "bind", rest @ ..] => rest.contains(volume),
+    fn account(&mut self, volume: &str) -> &mut Account {
+        self.accounts.get_mut(volume).expect("a volume of a ledger")
+    }
 
-                ["volume", "restore", name, file] => {
-                    name == volume && (file.starts_with(volume) || aside.contains(volume))
-                }
-                ["system", "reset", ..] => true,
-                _ => false,
-            };
-            if gives_up {
-                (account.owed, account.is_given_up) = (Records::default(), true);
+    pub fn excuse(&mut self, volume: &str, excuse: Excuse) {
+        let account = self.account(volume);
+        match excuse {
+            Excuse::None => {}
+            Excuse::SetAside => account.may_be_set_aside = true,
+            Excuse::GivenUp => {
+                account.owed = Records::default();
+                account.is_given_up = true;
             }
         }
     }
 
     /// Makes the copy count that is being served now.
     pub fn resume(&mut self, volume: &str) {
-        self.accounts.get_mut(volume).expect("a volume of a ledger").is_given_up = false;
+        let account = self.account(volume);
+        account.is_given_up = false;
+        account.may_be_set_aside = false;
     }
 }
 
 #[test]
-fn only_a_command_that_says_so_may_lose_records() {
-    let after = |command: &str, report: &str| {
+fn only_a_command_that_succeeded_and_named_the_data_gives_it_up() {
+    let excuse = |line, code, emptied: &[usize]| {
+        Excuse::of(&Outcome::example(line, code), "data", 1, emptied)
+    };
+    for line in ["volume rm data", "volume restore data data.tar", "system reset --force"] {
+        assert_eq!(excuse(line, 0, &[1]), Excuse::GivenUp, "{line}");
+        assert_eq!(excuse(line, 1, &[1]), Excuse::None, "{line}");
+        let in_fault = Outcome { is_calm: false, ..Outcome::example(line, 1) };
+        assert_eq!(Excuse::of(&in_fault, "data", 1, &[1]), Excuse::SetAside, "{line}");
+    }
+    for line in
+        ["volume prune -af", "volume rm files", "volume move data n1", "system reset --force"]
+    {
+        assert_eq!(excuse(line, 0, &[2]), Excuse::None, "{line}");
+    }
+    assert_eq!(excuse("volume rm data", 0, &[]), Excuse::None, "a stale copy");
+    assert_eq!(excuse("volume restore data files.tar", 0, &[1]), Excuse::SetAside);
+}
+
+#[test]
+fn each_report_has_the_records_before_it() {
+    let after = |excuse, report: &str| {
         let dir = tempfile::tempdir().unwrap();
         let mut witness = Witness::new(dir.path());
         witness.report(&["data", "n1", "has", "a=2"]).unwrap();
-        witness.hears(&Vec::from_iter(command.split(' ')), &[]);
+        witness.excuse("data", excuse);
         fs::write(dir.path().join("journal"), format!("data n2 {report}\n")).unwrap();
-        witness.judge().err().map(|it| it.verdict)
+        witness.judge().err().map(|failure| failure.verdict)
     };
-    assert_eq!(after("volume move data n2", "has a=2 b=1"), None);
-    assert_eq!(after("volume restore data data.tar", "has a=1 b=5"), None);
-    for command in ["volume prune -af", "volume rm files", "volume restore data files.tar"] {
-        assert_eq!(after(command, "has a=1 b=5"), Some(Verdict::LostRecords), "{command}");
-    }
-    assert_eq!(after("volume forget data", "clash"), Some(Verdict::TwoWriters));
+    assert_eq!(after(Excuse::None, "has a=2 b=1"), None);
+    assert_eq!(after(Excuse::None, "has a=1 b=5"), Some(Verdict::LostRecords));
+    assert_eq!(after(Excuse::GivenUp, "has a=1 b=5"), None);
+    assert_eq!(after(Excuse::GivenUp, "clash"), Some(Verdict::TwoWriters));
 }

@@ -6,6 +6,8 @@
 //! |---|---|
 //! | `weft ARGS`, `on HOST weft ARGS` | a command, by default on a manager; it may be refused |
 //! | `weft ARGS &` | the same, during the next step |
+//! | `ci weft ARGS` | a command with the key of CI: see [`super::keys`] |
+//! | `laptop weft ARGS` | a command that logs in to the hosts: see [`super::maintenance`] |
 //! | `edit ...` | a change of the stack file: see [`super::stack`] |
 //! | `settle` | ends all faults, and waits until the cluster serves |
 //! | any other | see [`super::faults`] |
@@ -52,6 +54,8 @@ pub const COMMANDS: &[(u32, Lines)] = &[
     (1, CONTAINERS),
     (1, IMAGES),
     (1, NETWORKS),
+    (3, GUARDS),
+    (2, TEAM),
 ];
 
 /// Each lasts until `mend` or `settle`.
@@ -61,6 +65,10 @@ pub const FAULTS: Lines = &[
     (2, "{kill|stop}-daemon $node{|; mend|; until-down}"),
     (3, "stall-{daemon|host} $node{|; until-down|; wait 6000; mend}"),
     (2, "fill-disk $node"),
+    (1, "fill-disk $a 100; wait 2000; fill-disk $a 55{|; wait 2000; fill-disk $a 1}"),
+    (2, "break-disk $node"),
+    (2, "lose $node {10|20|40}"),
+    (2, "hang"),
     (3, "clock $node {+2h|+2h|-2h|+1m|+3d}; wait 1100"),
     (2, "remove-interface $node{|; mend|; wait 11000}"),
     (1, "cut-cable $node{|; until-down}"),
@@ -72,6 +80,7 @@ const STACKS: Lines = &[
     (3, "edit rename $part; $deploy"),
     (1, "edit remove $part; $deploy{|; edit add $part; $deploy}"),
     (2, "edit add $part; $deploy"),
+    (2, "edit rename db; edit tune db; {weft stack deploy -c stack.yml shop|$compose up}; $deploy"),
     (2, "edit constrain $part {$rule|$rule|}; $deploy"),
     (
         3,
@@ -86,6 +95,33 @@ const STACKS: Lines = &[
         2,
         "edit {release $part stop-first|rename $part}; $deploy; weft stack rollback $wait shop {|--keep-restrictions|1}",
     ),
+];
+
+const GUARDS: Lines = &[
+    (1, "edit restrict {all|all|none}; $deploy"),
+    (2, "edit restrict empty; $deploy; edit restrict all"),
+    (
+        3,
+        "edit restrict none; $deploy; edit restrict all; $deploy; \
+         weft {stack rollback {|--keep-restrictions} shop|service rollback {@db|@web}}",
+    ),
+    (2, "{|stop-daemon @data; |stop-daemon @data; }weft service update --egress none @db"),
+    (
+        2,
+        "weft policy create --network shop_default --from service=shop_migrate --to service=@web migrations\
+         {|; weft policy rm migrations|; edit restrict none; {weft stack rm shop|$compose down}; $deploy}",
+    ),
+];
+
+const TEAM: Lines = &[
+    (3, "ci weft {stack deploy $wait -c blog.yml blog|compose -f blog.yml -p blog up}"),
+    (1, "ci weft {service update $wait --force blog_app|service logs blog_app|stack rm blog}"),
+    (
+        2,
+        "ci weft stack deploy -c blog.yml blog; weft stack deploy -c admin.yml blog_admin; \
+         ci weft exec blog_app cat /d/notes; weft stack rm blog_admin",
+    ),
+    (2, "weft cluster ca --rotate $wait"),
 ];
 
 const SERVICES: Lines = &[
@@ -126,7 +162,8 @@ const VOLUMES: Lines = &[
     (1, "weft volume bind {|--force} $volume $a"),
     (1, "weft volume forget {|--force} $volume"),
     (1, "on $a weft volume create {$volume|spare}"),
-    (1, "on $node weft volume rm {|--force} {$volume|spare}"),
+    // After a fault, nobody could tell whether the command has removed the data.
+    (1, "settle; on $node weft volume rm {|--force} {$volume|spare}"),
     (3, "on $node weft {volume prune|system prune --volumes} {-f|-af|-af}"),
     (1, "on $a weft run --rm -v $volume:/d @image {ls /d|touch /d/note}"),
 ];
@@ -158,7 +195,8 @@ const CLUSTER: Lines = &[
         1,
         "weft alert add ops http://10.99.0.254:5000/v2/ --heartbeat; weft alert test ops; weft alert rm ops",
     ),
-    (1, "weft cluster ca --rotate $wait"),
+    (2, "settle; laptop weft cluster reboot --force --timeout 40s {$node|$a $b}; settle"),
+    (1, "settle; laptop weft cluster upgrade --force --from weft-next {$node|$a $b}; settle"),
     (1, "weft cluster client-cert --dir . laptop{|; weft cluster client-cert --revoke laptop}"),
     (1, "weft cluster join-token {--rotate|--uses 1} {worker|manager}"),
     (
@@ -216,7 +254,7 @@ const NETWORKS: Lines = &[
         1,
         "weft policy create --network shop_default --from service=@web --to service=@db rule{|; weft policy rm rule}",
     ),
-    (1, "weft route create $wait --no-tls shop.test @web:80{|; weft route rm shop.test}"),
+    (1, "weft route create $wait --no-tls other.test @web:80{|; weft route rm other.test}"),
     (
         1,
         "weft device add --network shop_default --allow @web --endpoint 10.99.0.1 phone{|; weft device rm phone}",
@@ -246,10 +284,7 @@ pub const EXCUSED: &[(&str, &str)] = &[
     ("it changes only files of the client", "context, login, logout"),
     ("the lab runs it at each start of a host", "daemon"),
     ("it acts on hosts of its own, not on this cluster", "lab"),
-    (
-        "it needs hosts with sshd and a service manager",
-        "cluster up, cluster upgrade, cluster reboot",
-    ),
+    ("it sets up empty hosts", "cluster up"),
     ("it needs Docker or another container runtime", "import swarm, network plugin"),
     ("it needs an ACME server that has refused an order", "route retry"),
 ];

@@ -2,13 +2,12 @@
 //! faults have ended, and each archive restores its records.
 
 use std::{
-    io::{self, Read as _, Write as _},
-    net::{SocketAddr, TcpStream},
+    collections::BTreeMap,
     thread::sleep,
     time::{Duration, Instant},
 };
 
-use weft_tests::{inside, setting};
+use weft_tests::setting;
 
 use super::{
     Judged, Verdict,
@@ -20,13 +19,12 @@ use super::{
 const REPAIR_AFTER: Duration = Duration::from_secs(5);
 /// Time for which `top` may lag behind failing requests on a busy machine.
 const TOP_LAG: Duration = Duration::from_secs(30);
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(700);
 
 /// A service that publishes a port and wants tasks.
 pub struct Served {
     pub name: String,
-    port: u16,
+    pub port: u16,
     pub is_complete: bool,
 }
 
@@ -40,9 +38,15 @@ impl World {
         loop {
             let is_late = start.elapsed() > patience;
             let outcome = self.works().and_then(|manager| {
-                self.try_archives(manager).and_then(|()| self.judge_keys(manager))
+                let listed = self.replicas(manager)?;
+                self.intent.judge(&listed)?;
+                self.try_archives(manager)?;
+                self.judge_receiver(manager)?;
+                self.judge_keys(manager)?;
+                self.intent.settle(&listed);
+                Ok(())
             });
-            self.witness.judge()?;
+            self.judge_records()?;
             let Err(failure) = outcome else { break };
             if is_late
                 || failure.verdict == Verdict::FormerKeyWorks
@@ -60,13 +64,13 @@ impl World {
             }
             sleep(POLL);
         }
-        for (volume, _) in LEDGERS {
+        for volume in LEDGERS {
             if !self.ledgers(volume).is_empty() {
                 self.witness.resume(volume);
             }
         }
         self.is_calm = true;
-        Ok(())
+        self.judge_guards()
     }
 
     /// Looks once whether all is well, and returns a manager.
@@ -87,8 +91,8 @@ impl World {
         if let Some(service) = services.iter().find(|it| !it.is_complete) {
             return Err(down(format!("{} lacks tasks, or is being updated", service.name)));
         }
-        for (volume, port) in LEDGERS {
-            let wanted = services.iter().filter(|it| it.port == port).count();
+        for (volume, suffix) in LEDGERS.into_iter().zip(["db", "store"]) {
+            let wanted = services.iter().filter(|service| service.name.ends_with(suffix)).count();
             let running = self.ledgers(volume).len();
             if running != wanted {
                 return Err(down(format!("{running} ledgers have {volume}, instead of {wanted}")));
@@ -97,6 +101,7 @@ impl World {
         let write = format!("node update --label-add at={} {}", rand::random::<u32>(), nodes[0].id);
         self.ask(manager, &write).text().map_err(no_quorum)?;
         self.request_all(&nodes, &services).map_err(down)?;
+        self.visit(&nodes).map_err(down)?;
         Ok(manager)
     }
 
@@ -151,17 +156,15 @@ impl World {
         Ok(self.ask(manager, "service ls").text()?.lines().filter_map(service).collect())
     }
 
-    /// Sends a request from outside to each service, through each node.
-    fn request_all(&self, nodes: &[Node], services: &[Served]) -> Result<(), String> {
-        for Node { host, .. } in nodes {
-            let ip = self.lab.host(*host).ip().parse().expect("an address");
-            for Served { name, port, .. } in services {
-                inside(self.lab.outside_pid(), || request(SocketAddr::new(ip, *port))).map_err(
-                    |error| format!("a request to {name} through n{host} fails: {error}"),
-                )?;
-            }
-        }
-        Ok(())
+    /// Returns the number of replicas that Weft wants of each service.
+    fn replicas(&self, manager: usize) -> Judged<BTreeMap<String, u64>> {
+        let list = self.ask(manager, "service ls --format {{.Name}}/{{.Replicas}}").text();
+        let list = list.map_err(|error| Verdict::NoQuorum.because(error))?;
+        let entry = |line: &str| {
+            let mut fields = line.split(['/', ' ']);
+            Some((fields.next()?.to_owned(), fields.nth(1)?.parse().ok()?))
+        };
+        Ok(list.lines().filter_map(entry).collect())
     }
 
     /// Prints the state of a cluster that has failed.
@@ -177,13 +180,4 @@ impl World {
             }
         }
     }
-}
-
-fn request(address: SocketAddr) -> io::Result<()> {
-    let mut stream = TcpStream::connect_timeout(&address, REQUEST_TIMEOUT)?;
-    stream.set_read_timeout(Some(REQUEST_TIMEOUT))?;
-    stream.write_all(b"GET / HTTP/1.0\r\n\r\n")?;
-    let mut status = [0; 12];
-    stream.read_exact(&mut status)?;
-    if status.ends_with(b"200") { Ok(()) } else { Err(io::Error::other("the status is not 200")) }
 }

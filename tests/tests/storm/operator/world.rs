@@ -9,32 +9,43 @@ use std::{
     time::Instant,
 };
 
-use weft_tests::{ARCHITECTURE, Lab, Output, Registry};
+use weft_tests::{ARCHITECTURE, Host, Lab, Output, Registry};
 
 use super::{
+    Failure, Judged, Run,
+    alerts::Receiver,
     faults::Harm,
-    play::Typed,
+    guards::Guards,
+    intent::Intent,
+    keys::Credentials,
     records::{Records, Witness},
     stack::{IMAGE, Stack},
+    typing::Typed,
+    visitor::PAGE,
 };
 
 /// Environment variable that names another program to test, such as that of an earlier release.
 pub const PROGRAM: &str = "WEFT_PROGRAM";
 pub const HOSTS: RangeInclusive<usize> = 1..=3;
 /// Time after which the operator gives up on a command of its own.
-const ASK_SECONDS: u32 = 40;
+pub const ASK_SECONDS: u32 = 40;
 
 pub struct World {
     registry: Registry,
+    pub receiver: Receiver,
+    /// A host outside of the cluster, for CI and for logins.
+    pub laptop: Host,
     pub lab: Lab,
+    pub run: Run,
+    pub intent: Intent,
+    pub guards: Guards,
     pub stack: Stack,
     pub witness: Witness,
     /// The faults that are in force, with their hosts.
     pub harms: BTreeSet<(usize, Harm)>,
     /// No fault has happened since the cluster last settled.
     pub is_calm: bool,
-    /// The keys that one user has had, the newest last.
-    pub user_keys: Vec<String>,
+    pub credentials: Credentials,
     /// The commands that are running.
     pub typed: Vec<Typed>,
     /// The archives that are yet to be tried, with their volumes and the records that they must have.
@@ -44,6 +55,7 @@ pub struct World {
     pub has_new_root: bool,
     /// All unlock keys that were printed.
     pub keys: Vec<String>,
+    name: String,
     start: Instant,
 }
 
@@ -59,7 +71,7 @@ pub struct Node {
 
 impl World {
     /// Creates the hosts, without starting their daemons.
-    pub fn new(name: &str) -> Self {
+    pub fn new(name: &str, run: Run) -> Self {
         let lab = Lab::new(name, HOSTS.count());
         lab.add_vpn();
         lab.add_program(env!("CARGO_BIN_EXE_weft-lab-ledger"), "ledger");
@@ -72,10 +84,16 @@ impl World {
             registry: lab.registry(5000),
             stack: Stack::new(lab.image(), witness.display().to_string()),
             witness: Witness::new(&witness),
+            receiver: Receiver::new(&lab),
+            laptop: lab.more_hosts(100, 1).remove(0),
             lab,
+            run,
+            intent: Intent::new(),
+            guards: Guards::default(),
+            name: name.to_owned(),
             harms: BTreeSet::new(),
             is_calm: true,
-            user_keys: Vec::new(),
+            credentials: Credentials::default(),
             typed: Vec::new(),
             archives: BTreeMap::new(),
             backed_up_on: None,
@@ -87,6 +105,12 @@ impl World {
         fs::rename(image, world.lab.dir().join("image.tar")).expect("the image was written");
         world.write("stack.yml", &world.stack.file());
         world.write("input", "");
+        for page in ["/index.html", "/admin/index.html", PAGE] {
+            world.write(&format!("site{page}"), "shop");
+        }
+        world.write_blog();
+        world.prepare_logins();
+        HOSTS.for_each(|n| world.add_second_address(n));
         world
     }
 
@@ -104,20 +128,37 @@ impl World {
         self.lab.push_plugin(&self.registry, "plugin:1", &files, &config)
     }
 
+    /// Ends the script for a fault after which the cluster still works. A survey notes it and goes on.
+    pub fn convict(&self, failure: Failure) -> Judged {
+        self.log(&format!("  {failure}"));
+        match &self.run.survey {
+            Some(survey) => survey.note(&self.name, &failure),
+            None if self.run.judges(failure.verdict) => return Err(failure),
+            None => {}
+        }
+        Ok(())
+    }
+
     /// Prints a line of the time line.
     pub fn log(&self, text: &str) {
         let text = text.trim_end().replace('\n', "\n           ");
-        println!("{:7.1}  {text}", self.start.elapsed().as_secs_f32());
+        println!("{} {:7.1}  {text}", self.name, self.start.elapsed().as_secs_f32());
     }
 
     /// Writes a file in the directory of all commands. They read `input` as their standard input.
     pub fn write(&self, file: &str, text: &str) {
-        fs::write(self.lab.dir().join(file), text).expect("the lab's directory can be written");
+        let path = self.lab.dir().join(file);
+        let made = fs::create_dir_all(path.parent().expect("it is in the lab's directory"));
+        made.and_then(|()| fs::write(path, text)).expect("the lab's directory can be written");
     }
 
     /// Returns `weft LINE` on host `n`, which is killed after some seconds.
     pub fn command(&self, n: usize, line: &str, seconds: u32) -> Command {
-        let (host, dir) = (self.lab.host(n), self.lab.dir());
+        self.command_on(self.lab.host(n), line, seconds)
+    }
+
+    pub fn command_on(&self, host: &Host, line: &str, seconds: u32) -> Command {
+        let dir = self.lab.dir();
         let prefix = format!("env -C {0} HOME={0} timeout -s KILL {seconds}", dir.display());
         let weft = host.weft_argv(&Vec::from_iter(line.split_whitespace()));
         let argv = Vec::from_iter(prefix.split(' ').chain(weft.iter().map(String::as_str)));
@@ -136,6 +177,9 @@ impl World {
     pub fn order(&self, n: usize, line: &str) -> bool {
         let output = self.ask(n, line);
         self.log(&format!("  {output}"));
+        if output.code == 0 {
+            self.run.note_success(line);
+        }
         output.code == 0
     }
 
@@ -175,11 +219,19 @@ impl World {
 
     /// Returns the processes of the ledgers that have a volume, on all hosts.
     pub fn ledgers(&self, volume: &str) -> Vec<i32> {
-        let wanted = format!("ledger\0{volume}\0");
-        let is_ledger = |pid: &i32| {
-            fs::read_to_string(format!("/proc/{pid}/cmdline")).is_ok_and(|it| it == wanted)
+        self.processes(&format!("ledger\0{volume}\0"))
+    }
+
+    pub fn web_servers(&self) -> Vec<i32> {
+        self.processes("httpd\0")
+    }
+
+    fn processes(&self, first_words: &str) -> Vec<i32> {
+        let matches = |pid: &i32| {
+            fs::read_to_string(format!("/proc/{pid}/cmdline"))
+                .is_ok_and(|line| line.starts_with(first_words))
         };
-        self.lab.hosts().flat_map(|host| host.processes()).filter(is_ledger).collect()
+        self.lab.hosts().flat_map(|host| host.processes()).filter(matches).collect()
     }
 
     /// Reads the file of a ledger in all volumes, on all hosts, whose names begin with `prefix`.
@@ -199,6 +251,12 @@ impl World {
         let dir = format!("volumes/{volume}/_data");
         HOSTS.filter(|n| is_whole(self.lab.host(*n).disk().join(&dir))).collect()
     }
+}
+
+/// Returns the name of the service that a process belongs to.
+pub fn service_of(pid: i32) -> Option<String> {
+    let variables = fs::read_to_string(format!("/proc/{pid}/environ")).ok()?;
+    variables.split('\0').find_map(|variable| variable.strip_prefix("SERVICE=")).map(str::to_owned)
 }
 
 /// Returns the number of a host such as `n2`.
