@@ -46,12 +46,15 @@ pub fn require_success_of_all(run: &Run, seed: u64) {
             break;
         }
         let mut script = vec![format!("found {}", [3, 1][attempt as usize % 2])];
-        let mut left = missing.clone();
-        while !left.is_empty() {
-            let line = lines.next().expect("the series is endless");
-            if names(&line).iter().filter(|name| left.remove(*name)).count() > 0 {
-                script.push(line);
-                script.extend((script.len() % 5 == 0).then(|| "settle".to_owned()));
+        // Few commands are left on the later clusters, and each gets several lines.
+        for _ in 0..attempt.clamp(1, 4) {
+            let mut left = missing.clone();
+            while !left.is_empty() {
+                let line = lines.next().expect("the series is endless");
+                if names(&line).iter().filter(|name| left.remove(*name)).count() > 0 {
+                    script.push(line);
+                    script.extend((script.len() % 5 == 0).then(|| "settle".to_owned()));
+                }
             }
         }
         assert!(passes(&format!("rest-{attempt}"), script, 0, run), "the script fails");

@@ -38,7 +38,7 @@ pub const VARIABLES: &[(&str, &str)] = &[
     ("$box", "on $h weft {|container}"),
     ("$image", "on $h weft {|image}"),
     ("$plugin", "on $h weft plugin"),
-    ("$run", "on $h weft run -d --init --name box @image"),
+    ("$run", "on $h weft rm -f box; on $h weft run -d --init --name box @image"),
 ];
 
 /// The first line of each script.
@@ -115,7 +115,10 @@ const GUARDS: Lines = &[
 
 const TEAM: Lines = &[
     (3, "ci weft {stack deploy $wait -c blog.yml blog|compose -f blog.yml -p blog up}"),
-    (1, "ci weft {service update $wait --force blog_app|service logs blog_app|stack rm blog}"),
+    (
+        1,
+        "ci weft stack deploy -c blog.yml blog; ci weft {service update $wait --force blog_app|service logs blog_app|stack rm blog}",
+    ),
     (
         2,
         "ci weft stack deploy -c blog.yml blog; weft stack deploy -c admin.yml blog_admin; \
@@ -146,7 +149,7 @@ const SERVICES: Lines = &[
         "weft $kind create $kind stack.yml; weft service update $wait --$kind-add $kind $service; \
          weft $kind update $wait $kind witness/journal",
     ),
-    (1, "weft $kind create spare stack.yml; weft $kind {rm spare $kind|prune -f}"),
+    (1, "weft $kind create spare stack.yml; weft $kind {rm spare|rm spare $kind|prune -f}"),
 ];
 
 const VOLUMES: Lines = &[
@@ -161,7 +164,11 @@ const VOLUMES: Lines = &[
     (1, "power-cut @$volume; until-down; weft --node $a volume restore $volume $volume.tar"),
     (1, "weft volume bind {|--force} $volume $a"),
     (1, "weft volume forget {|--force} $volume"),
-    (1, "on $a weft volume create {$volume|spare}"),
+    (
+        1,
+        "weft service scale store=0; weft volume {forget files|bind files @files}; weft service scale $wait store=1",
+    ),
+    (1, "on $a weft volume create {$volume|spare|spare; on $a weft volume rm spare}"),
     // After a fault, nobody could tell whether the command has removed the data.
     (1, "settle; on $node weft volume rm {|--force} {$volume|spare}"),
     (3, "on $node weft {volume prune|system prune --volumes} {-f|-af|-af}"),
@@ -186,7 +193,7 @@ const NODES: Lines = &[
 
 const CLUSTER: Lines = &[
     (3, "weft cluster backup cluster.backup"),
-    (1, "weft cluster restore cluster.backup"),
+    (1, "weft cluster restore cluster.backup{|; restore-cluster}"),
     (
         1,
         "weft user add dev --deploy shop {|--key}{|; weft user update dev --exec shop; weft user renew dev|; weft user rm dev}",
@@ -210,8 +217,11 @@ const CLUSTER: Lines = &[
 ];
 
 const CONTAINERS: Lines = &[
-    (1, "$box run --detach --init --name box --restart always -v $volume:/d:ro @image"),
-    (1, "$box create --init --name box @image; $box start box"),
+    (
+        1,
+        "$box rm -f box; $box run --detach --init --name box --restart always -v $volume:/d:ro @image",
+    ),
+    (1, "$box rm -f box; $box create --init --name box @image; $box start box"),
     (3, "$run; $box {stop|kill|restart|rm -fv|update --pids-limit 50} box"),
     (1, "$run; $box pause box{|; $box unpause box}"),
     (1, "$run; $box rename box crate; $box rm -f crate"),
@@ -239,7 +249,10 @@ const NETWORKS: Lines = &[
         1,
         "weft network create -d overlay {|--opt encrypted|--opt routers} spare; weft service update $wait --network-add spare $service",
     ),
-    (1, "weft network {rm spare|rm shop_default|prune -f}"),
+    (
+        1,
+        "{|weft network create -d overlay spare; }weft network {rm spare|rm shop_default|prune -f}",
+    ),
     (
         1,
         "$run; on $h weft network connect shop_default box{|; on $h weft network disconnect shop_default box}",
@@ -257,13 +270,13 @@ const NETWORKS: Lines = &[
     (1, "weft route create $wait --no-tls other.test @web:80{|; weft route rm other.test}"),
     (
         1,
-        "weft device add --network shop_default --allow @web --endpoint 10.99.0.1 phone{|; weft device rm phone}",
+        "weft device add --network shop_default --allow @web --endpoint 10.99.0.1 phone\
+         {|; weft device update --gateway $node phone|; weft device rm phone}",
     ),
     (
         3,
         "weft service update $wait {--accept {none|all|@web}|--egress {none|all|host,*.test:443}|--audit={true|false}} $service",
     ),
-    (1, "weft device update --gateway $node phone"),
     (
         1,
         "weft fault add --from node=$a --to node=$b {--partition|--delay 50ms} --for 5s{|; weft fault rm --all}",
