@@ -94,7 +94,7 @@ impl Host {
             cgroups,
             daemon,
             own_clock: Cell::default(),
-            has_real_timers: Cell::default(),
+            has_real_timers: Cell::new(crate::soak()),
             program,
             environment,
         }
@@ -166,9 +166,14 @@ impl Host {
     }
 
     /// From its next start, the daemon takes a silent node for down after 8 seconds, as a
-    /// release build always does. Otherwise it has short timers.
+    /// release build always does. That is the default only in the soak.
     pub fn use_real_timers(&self) {
         self.has_real_timers.set(true);
+    }
+
+    /// Gives the daemon short timers in the soak too.
+    pub fn shorten_timers(&self) {
+        self.has_real_timers.set(false);
     }
 
     /// Starts the daemon and waits until it responds.

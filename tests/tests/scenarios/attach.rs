@@ -243,7 +243,7 @@ fn external_namespace_on_a_manager_is_a_backend_of_a_service() {
 
 #[test]
 fn external_namespace_is_unaffected_by_a_daemon_crash() {
-    let lab = Lab::cluster("attach-restart", 1, 1);
+    let lab = Lab::cluster_with_real_timers("attach-restart", 1, 1);
     attachable(&lab);
     lab.serve("web", &["--network", "shop", "--constraint", "node.hostname==n1"]);
     let host = lab.host(2);
@@ -276,7 +276,7 @@ fn external_namespace_is_unaffected_by_a_daemon_crash() {
 
 #[test]
 fn daemon_crash_during_attach_leaves_it_complete_or_undone() {
-    let lab = Lab::cluster("attach-killed", 1, 1);
+    let lab = Lab::cluster_with_real_timers("attach-killed", 1, 1);
     attachable(&lab);
     let host = lab.host(2);
     let external = ExternalNetns::new(host, "one");
@@ -347,7 +347,7 @@ fn daemon_crash_during_attach_leaves_it_complete_or_undone() {
 
 #[test]
 fn detach_without_a_manager_completes_when_one_returns() {
-    let lab = Lab::cluster("attach-alone", 1, 1);
+    let lab = Lab::cluster_with_real_timers("attach-alone", 1, 1);
     attachable(&lab);
     let host = lab.host(2);
     let external = ExternalNetns::new(host, "one");

@@ -47,7 +47,7 @@ fn locked_with(host: &Host, key: &str) {
 
 #[test]
 fn manager_is_locked_after_a_restart_until_it_is_unlocked() {
-    let lab = Lab::cluster("autolock", 3, 0);
+    let lab = Lab::cluster_with_real_timers("autolock", 3, 0);
     lab.network("shop", "10.20.0.0/24");
     let env = format!("PASSWORD={SECRET}");
     lab.serve("web", &["--network", "shop", "--mode", "global", "--env", &env]);

@@ -179,7 +179,7 @@ fn wait_for_address(lab: &Lab, node: &str, address: &str) {
 
 #[test]
 fn node_is_reachable_after_its_address_changes() {
-    let lab = Lab::cluster("moved", 1, 1);
+    let lab = Lab::cluster_with_real_timers("moved", 1, 1);
     lab.network("shop", "10.20.0.0/24");
     lab.serve("web", &["--network", "shop", "--mode", "global"]);
     let (here, worker) = (lab.host(1).container("web"), lab.host(2));
@@ -228,7 +228,7 @@ fn raft_log_reaches_a_manager_at_its_new_address() {
 
 #[test]
 fn copy_of_a_node_is_rejected_and_can_join_as_a_new_node() {
-    let lab = Lab::cluster("copy", 1, 1);
+    let lab = Lab::cluster_with_real_timers("copy", 1, 1);
     let (host, worker) = (lab.host(1), lab.host(2));
     let copy = &lab.more_hosts(3, 1)[0];
     lab.network("shop", "10.20.0.0/24");
@@ -267,7 +267,7 @@ fn copy_of_a_node_is_rejected_and_can_join_as_a_new_node() {
 
 #[test]
 fn worker_answers_read_requests_or_names_a_manager() {
-    let lab = Lab::cluster("worker-reads", 1, 2);
+    let lab = Lab::cluster_with_real_timers("worker-reads", 1, 2);
     let (manager, worker) = (lab.host(1), lab.host(2));
     lab.network("shop", "10.20.0.0/24");
     lab.network("back", "10.21.0.0/24");

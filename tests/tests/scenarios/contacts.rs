@@ -93,7 +93,7 @@ fn one_command_reunites_moved_managers_and_a_closed_worker_follows_their_name() 
 #[test]
 #[ignore = "soak: replaces all managers"]
 fn manager_that_was_away_while_all_others_were_replaced_reconnects() {
-    let lab = Lab::cluster("replaced", 3, 2);
+    let lab = Lab::cluster_with_real_timers("replaced", 3, 2);
     [3, 5].into_iter().for_each(|n| lab.host(n).kill9());
     lab.host(1).cli("node promote n4").ok();
     for change in ["demote n3", "demote n2", "demote n1", "promote n3"] {

@@ -100,6 +100,7 @@ fn commands_follow_the_managers_and_leave_their_own_objects_alone() {
 }
 
 #[test]
+#[ignore = "soak: sets up two clusters through ssh"]
 fn commands_for_servers_keep_to_their_cluster() {
     let lab = Lab::new("reused-server", 2);
     let laptop = lab.servers();

@@ -237,7 +237,7 @@ fn tasks_are_reachable_after_a_power_failure() {
 
 #[test]
 fn wireguard_process_ends_with_the_last_encrypted_network() {
-    let lab = Lab::cluster("enc-remove", 1, 1);
+    let lab = Lab::cluster_with_real_timers("enc-remove", 1, 1);
     let before: Vec<_> = lab.hosts().map(Host::snapshot).collect();
     for round in 0..2 {
         let network = "network create -d overlay -o encrypted shop";

@@ -61,7 +61,7 @@ fn has_nothing_left(host: &Host, container: &Container<'_>) {
 
 #[test]
 fn faults_follow_services_and_end_on_time() {
-    let lab = Lab::cluster("faults", 1, 1);
+    let lab = Lab::cluster_with_real_timers("faults", 1, 1);
     let (n1, n2) = (lab.host(1), lab.host(2));
     weft(&lab, "network create -d overlay --ipv6 shop").ok();
     lab.serve("web", &words("--network shop --constraint node.hostname==n1"));

@@ -11,7 +11,7 @@ use crate::publish::{weft, words};
 
 #[test]
 fn former_manager_has_no_access_to_a_worker() {
-    let lab = Lab::cluster("former-manager", 3, 1);
+    let lab = Lab::cluster_with_real_timers("former-manager", 3, 1);
     let (demoted, removed, worker) = (lab.host(2), lab.host(3), lab.host(4));
     weft(&lab, &format!("--node n4 run -d --name c {} sleep 1000000", lab.image())).ok();
     let exec = words("--node n4 exec c true");

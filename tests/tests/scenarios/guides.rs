@@ -74,6 +74,7 @@ pub fn follow(laptop: &Laptop, page: &str, heading: &str) {
 
 /// Busybox stands in for nginx and PostgreSQL.
 #[test]
+#[ignore = "soak: follows several guides; the tutorial is in `make test`"]
 fn first_task_of_the_most_used_guides_prints_what_they_show() {
     let lab = Lab::new("guides", 2);
     let laptop = lab.servers();

@@ -56,7 +56,7 @@ fn resolves_to(client: &Container<'_>, name: &str, wanted: &[&String]) {
 
 #[test]
 fn only_healthy_tasks_receive_requests_and_unhealthy_ones_are_replaced() {
-    let lab = Lab::cluster("health", 1, 1);
+    let lab = Lab::cluster_with_real_timers("health", 1, 1);
     let host = lab.host(1);
     lab.network("shop", "10.20.0.0/24");
     let clients = lab.clients("shop");

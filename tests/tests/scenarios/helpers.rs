@@ -135,6 +135,7 @@ fn helper(host: &Host, verb: &str, former: i32) -> i32 {
 #[test]
 fn each_helper_is_confined_and_replaced_after_a_crash_a_stall_and_an_upgrade() {
     let lab = Lab::new("helpers", 3);
+    lab.hosts().for_each(Host::use_real_timers);
     lab.hosts().take(2).for_each(Host::start);
     lab.found(1, 1);
     let (mut traffic, n1, n2) = (Traffic::start(&lab, true), lab.host(1), lab.host(2));

@@ -6,7 +6,7 @@ use weft_tests::{Lab, eventually};
 
 #[test]
 fn managers_with_high_latency_elect_a_leader_and_create_large_services() {
-    let lab = Lab::cluster("regions", 3, 0);
+    let lab = Lab::cluster_with_real_timers("regions", 3, 0);
     // Between two managers: 75 ms in each direction, 20 Mbit/s.
     let _lines: Vec<_> =
         (1..=3).map(|n| lab.distance(n, Duration::from_micros(37_500), 20)).collect();

@@ -11,7 +11,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 
 #[test]
 fn cluster_survives_a_crash_of_the_leader() {
-    let lab = Lab::cluster("failover", 3, 1);
+    let lab = Lab::cluster_with_real_timers("failover", 3, 1);
     lab.network("shop", "10.20.0.0/24");
     lab.serve(
         "web",
@@ -66,7 +66,7 @@ fn cluster_survives_a_crash_of_the_leader() {
 
 #[test]
 fn names_and_virtual_addresses_work_without_managers() {
-    let lab = Lab::cluster("all-dead", 1, 2);
+    let lab = Lab::cluster_with_real_timers("all-dead", 1, 2);
     lab.network("shop", "10.20.0.0/24");
     lab.serve(
         "web",
@@ -106,7 +106,7 @@ fn names_and_virtual_addresses_work_without_managers() {
 
 #[test]
 fn cluster_recovers_after_a_crash_of_all_managers() {
-    let lab = Lab::cluster("all-killed", 3, 0);
+    let lab = Lab::cluster_with_real_timers("all-killed", 3, 0);
     lab.network("shop", "10.20.0.0/24");
     lab.serve("web", &["--network", "shop", "--replicas", "3"]);
     let ids = |lab: &Lab| -> Vec<String> {
@@ -155,7 +155,7 @@ fn cluster_recovers_after_a_crash_of_all_managers() {
 
 #[test]
 fn nodes_join_during_a_crash_of_the_leader() {
-    let lab = Lab::cluster("join-kill", 3, 0);
+    let lab = Lab::cluster_with_real_timers("join-kill", 3, 0);
     lab.network("shop", "10.20.0.0/24");
     let first = lab.leader(1).expect("a leader");
     let survivor = (1..=3).find(|n| *n != first).expect("there are three managers");
@@ -217,7 +217,7 @@ fn nodes_join_during_a_crash_of_the_leader() {
 
 #[test]
 fn one_of_two_managers_keeps_its_vote_until_the_other_has_removed_it() {
-    let lab = Lab::cluster("demote-stall", 2, 0);
+    let lab = Lab::cluster_with_real_timers("demote-stall", 2, 0);
     let first = eventually("there is a leader", PATIENCE, || lab.leader(1));
     let (demoted, other) = (lab.host(first), lab.host(3 - first));
     let log = || std::fs::read_to_string(demoted.log()).expect("the log can be read");

@@ -78,7 +78,7 @@ fn connections_stay_near_while_a_task_serves_there() {
 
 #[test]
 fn node_keeps_its_tasks_for_its_own_time() {
-    let lab = Lab::cluster("down-after", 1, 2);
+    let lab = Lab::cluster_with_real_timers("down-after", 1, 2);
     let status = |node: &str| weft(&lab, &format!("node inspect -f {{{{.Status.State}}}} {node}"));
     for bad in ["4s", "25h"] {
         weft(&lab, &format!("node update --down-after {bad} n2")).refused(1, &["5s to 24h"]);

@@ -90,7 +90,7 @@ fn installed_driver_connects_services_on_two_machines() {
 
 #[test]
 fn tasks_wait_for_their_driver_and_use_its_network_across_nodes() {
-    let lab = Lab::cluster("drivers-global", 1, 1);
+    let lab = Lab::cluster_with_real_timers("drivers-global", 1, 1);
     let (one, two) = (lab.host(1), lab.host(2));
     let first = Driver::on_socket(&lab, 1);
     one.cli("network create -d mesh -o refuse=1 red").refused(1, &["refused on request", "n1"]);

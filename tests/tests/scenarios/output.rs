@@ -74,7 +74,7 @@ fn append(path: &str, bytes: &[u8]) {
 
 #[test]
 fn service_logs_follow_new_tasks_and_wait_for_a_node() {
-    let lab = Lab::cluster("follow", 1, 1);
+    let lab = Lab::cluster_with_real_timers("follow", 1, 1);
     let (manager, worker) = (lab.host(1), lab.host(2));
     let place = format!("node.hostname=={}", worker.name());
     let flags = ["--constraint", &place, "-e", "V=one", "-e", "KEY=x", "--log-opt", "env=V"];

@@ -25,7 +25,7 @@ fn tasks(host: &Host) -> Tasks {
 }
 
 fn disconnect_for(name: &str, time: Duration) {
-    let lab = Lab::cluster(name, 1, 2);
+    let lab = Lab::cluster_with_real_timers(name, 1, 2);
     lab.network("shop", "10.20.0.0/24");
     lab.serve("web", &["--network", "shop", "--replicas", "3"]);
     let clients = lab.clients("shop");
@@ -111,7 +111,7 @@ fn worker_is_disconnected_for_a_minute() {
 
 #[test]
 fn node_recovers_from_a_partition_in_one_direction() {
-    let lab = Lab::cluster("one-way", 1, 1);
+    let lab = Lab::cluster_with_real_timers("one-way", 1, 1);
     lab.network("shop", "10.20.0.0/24");
     lab.serve("web", &["--network", "shop", "--replicas", "2"]);
     let before = tasks(lab.host(2));
@@ -132,7 +132,7 @@ fn node_recovers_from_a_partition_in_one_direction() {
 
 #[test]
 fn addresses_of_an_unreachable_node_stay_reserved() {
-    let lab = Lab::cluster("held", 1, 1);
+    let lab = Lab::cluster_with_real_timers("held", 1, 1);
     // The subnet has addresses for exactly four tasks and the VIP.
     lab.network("small", "10.20.0.0/29");
     lab.serve("web", &["--network", "small", "--replicas", "4"]);
@@ -161,7 +161,7 @@ fn addresses_of_an_unreachable_node_stay_reserved() {
 
 #[test]
 fn node_drained_while_disconnected_stops_its_tasks() {
-    let lab = Lab::cluster("away", 1, 2);
+    let lab = Lab::cluster_with_real_timers("away", 1, 2);
     lab.network("shop", "10.20.0.0/24");
     lab.serve("web", &["--network", "shop", "--replicas", "3"]);
     let host = lab.host(1);
@@ -193,7 +193,7 @@ fn node_drained_while_disconnected_stops_its_tasks() {
 
 #[test]
 fn services_are_unaffected_when_the_leader_is_disconnected() {
-    let lab = Lab::cluster("leader-silent", 3, 2);
+    let lab = Lab::cluster_with_real_timers("leader-silent", 3, 2);
     lab.network("shop", "10.20.0.0/24");
     lab.serve(
         "web",

@@ -79,7 +79,7 @@ fn first_policy_denies_everything_else() {
 
 #[test]
 fn address_of_an_allowed_client_gives_no_access_while_the_server_is_out_of_touch() {
-    let lab = Lab::cluster("policies-reuse", 1, 1);
+    let lab = Lab::cluster_with_real_timers("policies-reuse", 1, 1);
     weft(&lab, "network create -d overlay --attachable --subnet 10.20.0.0/29 shop").ok();
     let on = |n| format!("--network shop --endpoint-mode dnsrr --constraint node.hostname==n{n}");
     lab.serve("db", &words(&on(2)));

@@ -38,7 +38,7 @@ fn health(host: &Host) -> [ServingStatus; 3] {
 
 #[test]
 fn remaining_manager_recovers_the_cluster_and_lost_ones_return_as_workers() {
-    let lab = Lab::cluster("survivor", 3, 1);
+    let lab = Lab::cluster_with_real_timers("survivor", 3, 1);
     lab.network("shop", "10.20.0.0/24");
     lab.serve(
         "web",
@@ -161,7 +161,7 @@ fn restore_in_place(host: &Host, backup: &str) {
 
 #[test]
 fn backup_is_restored_on_another_machine() {
-    let lab = Lab::cluster("backup", 1, 1);
+    let lab = Lab::cluster_with_real_timers("backup", 1, 1);
     lab.network("shop", "10.20.0.0/24");
     lab.serve(
         "web",
@@ -204,7 +204,7 @@ fn backup_is_restored_on_another_machine() {
 
 #[test]
 fn task_whose_files_cannot_be_deleted_stops_no_restore_and_no_daemon() {
-    let lab = Lab::cluster("undeletable", 1, 1);
+    let lab = Lab::cluster_with_real_timers("undeletable", 1, 1);
     let (manager, worker) = (lab.host(1), lab.host(2));
     lab.serve("web", &["--constraint", "node.role==worker"]);
     let old = worker.containers("web")[0].id().to_owned();

@@ -16,7 +16,7 @@ const REPAIR: Duration = Duration::from_millis(2500);
 
 #[test]
 fn daemon_crash_changes_nothing() {
-    let lab = Lab::cluster("kill9", 1, 1);
+    let lab = Lab::cluster_with_real_timers("kill9", 1, 1);
     lab.network("shop", "10.20.0.0/24");
     lab.serve("web", &["--network", "shop", "--replicas", "2"]);
     let clients = lab.clients("shop");
@@ -84,7 +84,7 @@ fn daemon_crash_changes_nothing() {
 
 #[test]
 fn dns_queries_wait_and_ended_tasks_are_detected_after_a_crash() {
-    let lab = Lab::cluster("down", 1, 1);
+    let lab = Lab::cluster_with_real_timers("down", 1, 1);
     lab.network("shop", "10.20.0.0/24");
     lab.serve("web", &["--network", "shop", "--replicas", "2"]);
     lab.clients("shop");
@@ -250,7 +250,7 @@ const CRASHES: u32 = 14;
 #[test]
 #[ignore = "soak: crashes the daemon many times"]
 fn tasks_survive_a_crash_at_any_moment_of_their_start() {
-    let lab = Lab::cluster("attach-kill", 1, 1);
+    let lab = Lab::cluster_with_real_timers("attach-kill", 1, 1);
     lab.network("shop", "10.20.0.0/24");
     lab.serve("near", &["--network", "shop", "--constraint", "node.hostname==n1"]);
     let near = lab.host(1).container("near");

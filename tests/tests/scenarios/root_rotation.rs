@@ -63,7 +63,7 @@ fn start(host: &Host, args: &[&str]) -> Child {
 
 #[test]
 fn root_certificate_is_rotated_without_interrupting_connections() {
-    let lab = Lab::cluster("root", 2, 1);
+    let lab = Lab::cluster_with_real_timers("root", 2, 1);
     let manager = lab.host(1);
     lab.network("shop", "10.20.0.0/24");
     let one_each = ["--replicas", "2", "--replicas-max-per-node", "1"];

@@ -173,6 +173,7 @@ fn daemon_crash_while_a_container_is_restarted() {
 }
 
 #[test]
+#[ignore = "soak: restarts the daemon at each failpoint"]
 fn daemon_crash_while_a_container_is_stopped() {
     let shop = Shop::new("faults-stop");
     shop.crash_at_each_point(

@@ -8,7 +8,7 @@ use super::secrets::shell;
 
 #[test]
 fn a_job_runs_on_request_and_by_its_schedule_under_a_new_leader() {
-    let lab = Lab::cluster("schedule", 3, 0);
+    let lab = Lab::cluster_with_real_timers("schedule", 3, 0);
     let leader = eventually("there is a leader", TIMEOUT, || lab.leader(1));
     let sh = |script: &str| shell(&lab, leader % 3 + 1, script);
     let create = "weft service create --name dump --mount type=bind,src=$PWD/out,dst=/out";

@@ -19,7 +19,7 @@ pub(super) fn shell(lab: &Lab, n: usize, script: &str) -> Output {
 
 #[test]
 fn secret_is_rolled_out_rolled_back_and_restored_without_reaching_a_disk() {
-    let lab = Lab::cluster("secrets", 1, 1);
+    let lab = Lab::cluster_with_real_timers("secrets", 1, 1);
     let sh = |script: &str| shell(&lab, 1, script);
     let on_worker = |script: &str| shell(&lab, 2, script);
     sh(&format!("printf {FIRST} | weft secret create -l tier=db db -")).ok();

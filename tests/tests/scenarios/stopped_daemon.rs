@@ -26,7 +26,7 @@ fn shut_down(host: &Host) {
 
 #[test]
 fn tasks_of_a_stopped_leader_serve_until_they_end_or_the_host_shuts_down() {
-    let lab = Lab::cluster("stopped-leader", 3, 0);
+    let lab = Lab::cluster_with_real_timers("stopped-leader", 3, 0);
     lab.serve("web", &words("--mode global -p 8080:80"));
     let leader = lab.leader(1).expect("a leader");
     let (host, other) = (lab.host(leader), lab.host(leader % 3 + 1));
@@ -54,7 +54,7 @@ fn tasks_of_a_stopped_leader_serve_until_they_end_or_the_host_shuts_down() {
 
 #[test]
 fn stopped_node_is_down_when_its_host_fails_or_the_grace_period_ends() {
-    let lab = Lab::cluster("stopped-workers", 1, 2);
+    let lab = Lab::cluster_with_real_timers("stopped-workers", 1, 2);
     let (manager, failing, waiting) = (lab.host(1), lab.host(2), lab.host(3));
     lab.serve("web", &words("--mode global"));
     for host in [failing, waiting] {
@@ -81,7 +81,7 @@ fn stopped_node_is_down_when_its_host_fails_or_the_grace_period_ends() {
 
 #[test]
 fn workers_notice_the_shutdown_of_the_only_manager() {
-    let lab = Lab::cluster("stopped-manager", 1, 1);
+    let lab = Lab::cluster_with_real_timers("stopped-manager", 1, 1);
     lab.serve("web", &words("--mode global -p 8080:80"));
     let (outside, to) = (lab.outside_pid(), "10.99.0.2:8080");
     let tasks = tasks_behind(outside, to, 2);
@@ -93,7 +93,7 @@ fn workers_notice_the_shutdown_of_the_only_manager() {
 
 #[test]
 fn shutdown_lets_a_request_finish() {
-    let lab = Lab::cluster("stopped-draining", 1, 1);
+    let lab = Lab::cluster_with_real_timers("stopped-draining", 1, 1);
     let slow =
         ["nc", "-ll", "-p", "80", "-e", "sh", "-c", "echo begun; read line; sleep 3; echo done"];
     lab.service("web", &words("--init -p 8080:80 --constraint node.role==worker"), &slow);

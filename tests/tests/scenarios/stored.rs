@@ -110,6 +110,10 @@ fn read(dir: &Path, file: &str) -> Value {
             // Which tasks run on the host that answers is a new decision as well.
             object["Containers"] = json!({});
         }
+        // A node whose start is slow becomes ready anew, in today's words.
+        if object["Status"]["Message"] == "in touch" {
+            object["Status"]["Message"] = "connected".into();
+        }
         let services = object.get_mut("Services").and_then(Value::as_object_mut);
         for service in services.into_iter().flat_map(|services| services.values_mut()) {
             if let Some(tasks) = service.get_mut("Tasks") {

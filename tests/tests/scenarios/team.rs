@@ -15,7 +15,7 @@ use weft_tests::{Lab, TIMEOUT, eventually};
 #[test]
 #[ignore = "soak: makes many writes while leaders die"]
 fn each_write_is_recorded_once_although_the_leader_dies() {
-    let lab = Lab::cluster("audit", 3, 0);
+    let lab = Lab::cluster_with_real_timers("audit", 3, 0);
     let leader = lab.host(eventually("a leader", TIMEOUT, || lab.leader(1)));
     let other = lab.hosts().find(|it| it.name() != leader.name()).unwrap();
     other.cli("user add dev --read shop").ok();

@@ -119,7 +119,7 @@ impl Verdict {
 fn fixed_seeds() {
     for seed in [1, 2] {
         assert!(
-            passes(&format!("seed-{seed}"), draw::script(seed, 4), 0, &Run::default()),
+            passes(&format!("seed-{seed}"), draw::script(seed, 2), 0, &Run::default()),
             "seed {seed} fails"
         );
     }

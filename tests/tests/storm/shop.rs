@@ -70,7 +70,9 @@ pub struct Shop {
 impl Shop {
     /// Creates a cluster of three managers, and a registry without images.
     pub fn new(name: &str) -> Self {
-        let shop = Self::without_cluster(Lab::new(name, HOSTS));
+        let lab = Lab::new(name, HOSTS);
+        lab.hosts().for_each(weft_tests::Host::use_real_timers);
+        let shop = Self::without_cluster(lab);
         shop.lab.hosts().for_each(|host| host.holds_at(&shop.witness()));
         (1..=HOSTS).for_each(|host| shop.start_daemon(host));
         shop.lab.found(HOSTS, 0);

@@ -232,7 +232,7 @@ fn create_and_remove_networks(lab: &Lab) {
 #[test]
 #[ignore = "soak: waits for a dozen recoveries"]
 fn all_traffic_stays_encrypted_during_failures() {
-    let lab = Lab::cluster("closed", 1, 2);
+    let lab = Lab::cluster_with_real_timers("closed", 1, 2);
     let pattern = pattern();
     let capture = Capture::start(lab.outside_pid(), pattern.clone());
     let hosts: Vec<&Host> = lab.hosts().collect();

@@ -168,7 +168,7 @@ fn host_gateway_leads_to_the_node_of_the_task() {
 
 #[test]
 fn networks_of_a_node_and_of_the_cluster_cannot_share_a_name() {
-    let lab = Lab::cluster("names-networks", 1, 1);
+    let lab = Lab::cluster_with_real_timers("names-networks", 1, 1);
     lab.network("shared", "10.20.0.0/24");
     for (host, name) in lab.hosts().zip(["near", "shop_default"]) {
         host.cli("network create Shared").refused(1, &["already exists"]);

@@ -24,7 +24,7 @@ fn lists(c: &Container<'_>, name: &str, expected: &str) {
 
 #[test]
 fn named_ports_list_tasks_on_shared_networks() {
-    let lab = Lab::cluster("names-ports", 1, 1);
+    let lab = Lab::cluster_with_real_timers("names-ports", 1, 1);
     let asked = lab.dir().join("asked");
     let _server = lab.name_server("192.0.2.7", &asked);
     lab.host(2).resolvers("nameserver 10.99.0.254\n");

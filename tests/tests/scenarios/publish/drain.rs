@@ -86,7 +86,7 @@ fn request(to: &str, lines: usize) -> io::Result<()> {
 
 #[test]
 fn no_request_is_lost() {
-    let lab = Lab::cluster("drain", 3, 0);
+    let lab = Lab::cluster_with_real_timers("drain", 3, 0);
     lab.network("shop", "10.20.0.0/24");
     // The server starts late and ignores SIGTERM, so only the product can prevent failures.
     let command = ["sh", "-c", "sleep 0.3; exec peer serve 80"];

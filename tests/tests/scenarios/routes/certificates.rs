@@ -21,7 +21,7 @@ fn allow_validation(lab: &Lab) {
 
 #[test]
 fn three_nodes_share_one_order_and_a_new_leader_continues() {
-    let lab = Lab::cluster("acme", 3, 0);
+    let lab = Lab::cluster_with_real_timers("acme", 3, 0);
     let ca = prepare(&lab, NINETY_DAYS);
     let (routes, url) = (format!("'{SHOP}:80', '{SHOP}/b:80'"), format!("https://{SHOP}"));
     let early = deploy(&lab, &routes, "");

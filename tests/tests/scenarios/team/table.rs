@@ -264,6 +264,7 @@ fn no_method_shows_or_changes_another_stack() {
 }
 
 #[test]
+#[ignore = "soak: types some sixty commands as a user"]
 fn no_command_gives_a_user_a_refused_setting() {
     let (lab, _registry, image) = cluster("team-settings");
     let admin = |line: &str| lab.host(1).cli(line).ok();

@@ -51,7 +51,7 @@ fn no_container_starts_beside_a_writer_that_is_ending() {
 
 #[test]
 fn restored_cluster_neither_serves_nor_deletes_a_copy_on_a_guess() {
-    let lab = Lab::cluster("volumes-fork", 1, 2);
+    let lab = Lab::cluster_with_real_timers("volumes-fork", 1, 2);
     let sh = |script: &str| shell(&lab, 1, script);
     sh("weft node update --availability pause n3").ok();
     create_db(&lab, "--constraint node.role==worker").ok();

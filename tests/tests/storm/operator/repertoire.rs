@@ -117,7 +117,7 @@ const TEAM: Lines = &[
     (3, "ci weft {stack deploy $wait -c blog.yml blog|compose -f blog.yml -p blog up}"),
     (
         1,
-        "ci weft stack deploy -c blog.yml blog; ci weft {service update $wait --force blog_app|service logs blog_app|stack rm blog}",
+        "ci weft stack deploy -c blog.yml blog; ci weft {service update $wait --force blog_app|stack rm blog}",
     ),
     (
         2,

@@ -77,6 +77,7 @@ impl World {
         lab.add_program(env!("CARGO_BIN_EXE_weft-lab-ledger"), "ledger");
         for host in lab.hosts() {
             host.add_disk();
+            host.shorten_timers();
             host.clock("+0");
         }
         let witness = lab.dir().join("witness");
