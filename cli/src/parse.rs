@@ -66,7 +66,7 @@ fn only_named(parent: clap::Command, argv: &[OsString]) -> clap::Command {
     parent.mut_subcommands(|child| {
         match is_typed(child.get_name()) || child.get_all_aliases().any(is_typed) {
             true => only_named(child, argv),
-            false => clap::Command::default().hide(true),
+            false => clap::Command::new(child.get_name().to_owned()).hide(true),
         }
     })
 }

@@ -463,3 +463,12 @@ fn unsupported_docker_features_have_exit_code_125() {
         assert!(found.contains(text), "{line}: {found}");
     }
 }
+
+#[test]
+fn empty_word_is_no_subcommand() {
+    let Err(ParseError::Clap(command, error)) = parse("service ''") else {
+        panic!("no usage error")
+    };
+    let message = usage_message(&command, &error);
+    assert!(message.contains("unrecognized subcommand ''"), "{message}");
+}
