@@ -1,4 +1,4 @@
-//! What several of Weft's processes need from the operating system: [`mod@file`] replaces files,
+//! Operating system helpers that Weft's processes share: [`mod@file`] replaces files,
 //! [`confine`] gives up root, and [`task`] starts work in the background.
 
 #![forbid(unsafe_code)]

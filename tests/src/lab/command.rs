@@ -112,6 +112,13 @@ pub fn weft_binary() -> PathBuf {
     path
 }
 
+/// Returns the path of an earlier release's program, which it builds unless it exists.
+pub fn released_binary(version: &str) -> PathBuf {
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/release.sh");
+    let made = Output::of(Command::new(script).arg(version), &["release.sh", version]);
+    made.ok().lines().last().expect("the script prints a path").into()
+}
+
 /// Returns the Python that has the packages from PyPI, and panics unless it can import `modules`.
 pub fn python(modules: &str) -> &'static str {
     const PYTHON: &str = "/usr/local/lib/weft-tests/python/bin/python";

@@ -1,23 +1,13 @@
 //! Rolling upgrade of a cluster from each earlier release to this one.
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-    process::Command,
-    time::Duration,
-};
+use std::{fs, time::Duration};
 
-use weft_tests::{Lab, Output, eventually};
+pub use weft_tests::released_binary as program;
+use weft_tests::{Lab, eventually};
 
 use crate::publish::drain::Load;
 
 const PATIENCE: Duration = Duration::from_secs(30);
-
-pub fn program(version: &str) -> PathBuf {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/release.sh");
-    let made = Output::of(Command::new(script).arg(version), &["release.sh", version]);
-    made.ok().lines().last().expect("the script prints a path").into()
-}
 
 /// Script that creates networks one after the other until the file `stop` exists in the directory.
 /// It writes the names of the created networks to `made`, and errors to `refused`. An interrupted

@@ -83,7 +83,7 @@ impl fmt::Display for Failure {
 /// Weft does not keep the rules behind these verdicts yet, so only a survey looks for them.
 const NOT_ENFORCED: [Verdict; 2] = [Verdict::UntoldFault, Verdict::NeedlessMove];
 
-/// What the scripts of one test share.
+/// The settings and results that the scripts of one test share.
 #[derive(Clone, Default)]
 struct Run {
     /// The program of the hosts, if it is not the one under test.
@@ -188,7 +188,7 @@ fn passes(name: &str, mut script: Vec<String>, shrink_seconds: u64, run: &Run) -
     let script = shrink::shrink(script, |shorter| {
         Instant::now() < end
             && play::script("shrinking", shorter, run)
-                .is_err_and(|it| it.1.verdict == failure.verdict)
+                .is_err_and(|(_, again)| again.verdict == failure.verdict)
     });
     let program = std::env::var(world::PROGRAM).map(|it| format!("{}={it} ", world::PROGRAM));
     println!(

@@ -39,7 +39,7 @@ enum Way {
 #[derive(Default)]
 pub struct Guards {
     closed: BTreeSet<Way>,
-    /// Those of them that were open at the last attempt.
+    /// The closed ways that let a connection pass at the last attempt.
     open: BTreeSet<Way>,
     /// The last command that concerned the services, for the evidence.
     cause: String,

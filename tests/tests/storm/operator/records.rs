@@ -47,7 +47,7 @@ pub struct Account {
     set_aside: Option<Records>,
 }
 
-/// What a command allows to happen to the records of a volume.
+/// The loss of a volume's records that a command permits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Excuse {
     None,

@@ -2,13 +2,11 @@
 
 use std::{
     collections::BTreeMap,
-    path::Path,
-    process::Command,
     sync::{Arc, Mutex, MutexGuard},
     thread,
 };
 
-use weft_tests::{Output, setting};
+use weft_tests::{released_binary, setting};
 
 use super::{Failure, Run, Verdict, draw, play};
 use crate::SEED;
@@ -73,10 +71,9 @@ impl Survey {
 #[test]
 #[ignore = "soak: builds the old release"]
 fn random_seeds_find_eight_faults_of_0_4_0() {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/release.sh");
-    let program = Output::of(Command::new(script).arg("0.4.0"), &["release.sh"]).ok();
+    let program = released_binary("0.4.0");
     let survey = Survey::default();
-    let run = Run { program: Some(program.into()), survey: Some(survey.clone()), ..Run::default() };
+    let run = Run { program: Some(program), survey: Some(survey.clone()), ..Run::default() };
     let first = setting(SEED).unwrap_or_else(|| rand::random::<u32>().into());
     let play_seeds = |cluster| {
         let seeds = (0..SEEDS_PER_CLUSTER).map(|turn| first + turn * CLUSTERS + cluster);

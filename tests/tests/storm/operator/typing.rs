@@ -45,7 +45,7 @@ pub struct Outcome {
     pub line: String,
     /// `None` if the operator has stopped waiting.
     pub code: Option<i32>,
-    /// Its output and errors.
+    /// The command's standard output and standard error.
     pub said: String,
     pub is_alone: bool,
     /// No fault has happened since the cluster last settled.
