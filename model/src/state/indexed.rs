@@ -166,7 +166,7 @@ impl<T: Refers> Indexed<T> {
 
     /// Returns the objects that differ in `next`, ordered by ID.
     pub(super) fn differences<'a>(&'a self, next: &'a Self) -> Vec<Pair<'a, T>> {
-        let Some(ids) = next.journal.since(&self.journal) else {
+        let Some(ids) = next.journal.between(&self.journal) else {
             return differences(self.iter(), next.iter());
         };
         let pairs = ids.iter().map(|id| Pair { old: self.get(id), new: next.get(id) });

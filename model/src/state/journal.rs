@@ -13,11 +13,13 @@ const GENERATION: usize = 4_096;
 pub(super) struct Journal<Id> {
     current: ListSync<Id>,
     previous: ListSync<Id>,
+    /// Number of all changes, also of those that are forgotten.
+    count: usize,
 }
 
 impl<Id> Default for Journal<Id> {
     fn default() -> Self {
-        Self { current: ListSync::new_sync(), previous: ListSync::new_sync() }
+        Self { current: ListSync::new_sync(), previous: ListSync::new_sync(), count: 0 }
     }
 }
 
@@ -34,15 +36,20 @@ impl<Id: Copy + Ord> Journal<Id> {
             self.previous = std::mem::replace(&mut self.current, ListSync::new_sync());
         }
         self.current.push_front_mut(id);
+        self.count += 1;
     }
 
-    /// Returns the IDs recorded since `earlier`, or `None` if that is not a recent ancestor.
-    pub(super) fn since(&self, earlier: &Self) -> Option<BTreeSet<Id>> {
-        let last = earlier.current.first()?;
+    /// Returns the IDs that only one of two journals has recorded, or `None` if neither is a recent
+    /// ancestor of the other.
+    pub(super) fn between(&self, other: &Self) -> Option<BTreeSet<Id>> {
+        if self.count < other.count {
+            return other.between(self);
+        }
+        let distance = self.count - other.count;
         let entries = || self.current.iter().chain(&self.previous);
         // Entries are shared, so their address identifies a change.
-        let count = entries().position(|entry| std::ptr::eq(entry, last))?;
-        Some(entries().take(count).copied().collect())
+        let is_ancestor = std::ptr::eq(other.current.first()?, entries().nth(distance)?);
+        is_ancestor.then(|| entries().take(distance).copied().collect())
     }
 }
 
@@ -55,13 +62,13 @@ mod tests {
         let mut first = Journal::default();
         first.record(0);
         let (mut later, mut sibling) = (first.clone(), first.clone());
-        assert_eq!(later.since(&first), Some(BTreeSet::new()));
+        assert_eq!(later.between(&first), Some(BTreeSet::new()));
         sibling.record(1);
         (1..2 * GENERATION).for_each(|id| later.record(id));
-        assert_eq!(later.since(&first), Some((1..2 * GENERATION).collect()));
-        assert_eq!(later.since(&sibling), None);
-        assert_eq!(first.since(&later), None);
+        assert_eq!(later.between(&first), Some((1..2 * GENERATION).collect()));
+        assert_eq!(later.between(&sibling), None);
+        assert_eq!(first.between(&later), later.between(&first));
         later.record(0);
-        assert_eq!(later.since(&first), None);
+        assert_eq!(later.between(&first), None);
     }
 }
