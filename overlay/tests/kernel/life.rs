@@ -237,3 +237,17 @@ fn ipv6_only_underlay() {
     assert_eq!(a.ask_tcp("[fd01::3]:80").unwrap(), "b fd01::2");
     assert!(a.sh("ip link show eth0").contains("mtu 1430"));
 }
+
+/// Weft does not state their size, and relies on the kernel's default.
+#[test]
+fn sets_that_packets_fill_have_a_limit() {
+    let (lab, sandbox, _) = pair();
+    for space in [&lab.nodes[0].space, &sandbox] {
+        let listing = space.sh("nft list sets");
+        let dynamic = Vec::from_iter(listing.split("set ").filter(|set| set.contains("dynamic")));
+        assert!(!dynamic.is_empty(), "{listing}");
+        for set in dynamic {
+            assert!(set.contains("size "), "{set}");
+        }
+    }
+}
