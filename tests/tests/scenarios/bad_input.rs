@@ -122,8 +122,13 @@ const OTHERS: &[Case<'static>] = &[
 ];
 
 #[test]
-fn invalid_values_have_specific_errors_and_change_nothing() {
+fn cluster_refuses_invalid_input() {
     let lab = Lab::cluster("bad", 1, 0);
+    invalid_values_have_specific_errors_and_change_nothing(&lab);
+    invalid_joins_are_rejected(&lab);
+}
+
+fn invalid_values_have_specific_errors_and_change_nothing(lab: &Lab) {
     let host = lab.host(1);
     lab.network("shop", "10.20.0.0/24");
     lab.serve("web", &["--network", "shop"]);
@@ -187,9 +192,7 @@ fn wireguard_of_the_kernel_is_used_or_reported_as_missing() {
     assert!(info.contains(expected), "{info}");
 }
 
-#[test]
-fn invalid_joins_are_rejected() {
-    let lab = Lab::cluster("bad-join", 1, 0);
+fn invalid_joins_are_rejected(lab: &Lab) {
     let spare = lab.more_hosts(2, 1);
     let host = &spare[0];
     host.weft(&["info"]).refused(125, &["cannot reach the daemon"]);

@@ -5,9 +5,15 @@ use weft_tests::Lab;
 use super::secrets::shell;
 
 #[test]
-fn closed_output_neither_ends_the_work_nor_hides_a_failure() {
-    let lab = Lab::cluster("exit-closed", 1, 0);
-    let sh = |script: &str| shell(&lab, 1, script);
+fn exit_code_follows_the_work() {
+    let lab = Lab::cluster("exit-codes", 1, 0);
+    failed_backup_of_the_cluster_keeps_the_former_one_with_its_key(&lab);
+    scale_and_prune_return_after_a_slow_stop(&lab);
+    closed_output_neither_ends_the_work_nor_hides_a_failure(&lab);
+}
+
+fn closed_output_neither_ends_the_work_nor_hides_a_failure(lab: &Lab) {
+    let sh = |script: &str| shell(lab, 1, script);
     sh(r#"mkfifo pipe
         echo "services: {web: {image: '$IMAGE', command: sleep 1000, init: true, expose: [80]}}" >s.yml"#)
     .ok();
@@ -26,10 +32,8 @@ fn closed_output_neither_ends_the_work_nor_hides_a_failure() {
     }
 }
 
-#[test]
-fn failed_backup_of_the_cluster_keeps_the_former_one_with_its_key() {
-    let lab = Lab::cluster("exit-backup", 1, 0);
-    let sh = |script: &str| shell(&lab, 1, script);
+fn failed_backup_of_the_cluster_keeps_the_former_one_with_its_key(lab: &Lab) {
+    let sh = |script: &str| shell(lab, 1, script);
     sh("mkdir small; mount -t tmpfs -o size=256k none small; echo pass | weft secret create db -
         weft cluster backup small/saved; echo of an earlier root >>small/saved.key; cp -r small before
         head -c 500000 /dev/urandom | weft config create big -")
@@ -38,10 +42,8 @@ fn failed_backup_of_the_cluster_keeps_the_former_one_with_its_key() {
     sh("test -s small/saved.key; diff -r small before").ok();
 }
 
-#[test]
-fn scale_and_prune_return_after_a_slow_stop() {
-    let lab = Lab::cluster("exit-slow", 1, 0);
-    let sh = |script: &str| shell(&lab, 1, script);
+fn scale_and_prune_return_after_a_slow_stop(lab: &Lab) {
+    let sh = |script: &str| shell(lab, 1, script);
     sh(r#"slow="{image: '$IMAGE', command: sleep 1000, stop_grace_period: 3s}"
         echo "services: {a: $slow, b: $slow}" >both.yml; echo "services: {a: $slow}" >one.yml
         weft stack deploy -c both.yml s"#)

@@ -295,27 +295,29 @@ fn refused(lab: &Lab, cases: impl IntoIterator<Item = (String, i32, &'static [&'
 }
 
 #[test]
-fn invalid_flags_of_run() {
+fn invalid_commands_change_nothing() {
     let lab = host_with_containers("bad-run");
+    invalid_flags_of_run(&lab);
+    invalid_arguments_of_other_commands_are_rejected(&lab);
+    failed_start_leaves_a_removable_container_or_nothing(&lab);
+}
+
+fn invalid_flags_of_run(lab: &Lab) {
     let typed = |words: &str| format!("run {words} IMAGE true");
     let usage = RUN_USAGE.iter().map(|(words, says)| (typed(words), 125, *says));
     let others = RUN_REFUSED.iter().map(|(words, says)| (typed(words), 125, *says));
-    refused(&lab, usage.chain(others));
+    refused(lab, usage.chain(others));
 }
 
-#[test]
-fn invalid_arguments_of_other_commands_are_rejected() {
-    let lab = host_with_containers("bad-others");
-    refused(&lab, OTHERS.iter().map(|(words, code, says)| ((*words).to_owned(), *code, *says)));
+fn invalid_arguments_of_other_commands_are_rejected(lab: &Lab) {
+    refused(lab, OTHERS.iter().map(|(words, code, says)| ((*words).to_owned(), *code, *says)));
 }
 
-#[test]
-fn failed_start_leaves_a_removable_container_or_nothing() {
-    let lab = host_with_containers("bad-start");
+fn failed_start_leaves_a_removable_container_or_nothing(lab: &Lab) {
     let host = lab.host(1);
     let rm =
         RUN_FAILED.iter().map(|(words, code, says)| (format!("run --rm {words}"), *code, *says));
-    refused(&lab, rm);
+    refused(lab, rm);
     let (before, kernel, left) = (listed_objects(host), host.snapshot(), host.left_of_containers());
     let image = lab.image();
     for (words, code, says) in RUN_FAILED {

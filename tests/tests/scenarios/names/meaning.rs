@@ -23,8 +23,13 @@ fn deploy(lab: &Lab, stack: &str, text: &str) -> weft_tests::Output {
 }
 
 #[test]
-fn short_name_is_the_stacks_own_service() {
+fn names_in_stacks_are_their_own() {
     let lab = Lab::cluster("names-stacks", 1, 0);
+    short_name_is_the_stacks_own_service(&lab);
+    host_gateway_leads_to_the_node_of_the_task(&lab);
+}
+
+fn short_name_is_the_stacks_own_service(lab: &Lab) {
     let host = lab.host(1);
     lab.network("common", "10.20.0.0/24");
     let stacks = [("test", "common, default"), ("live", "default"), ("apart", "private")];
@@ -36,14 +41,14 @@ services:
   db: {{<<: *idle, networks: [{networks}]}}
 networks: {{common: {{external: true}}, private: {{}}}}"
         );
-        deploy(&lab, stack, &text).ok();
+        deploy(lab, stack, &text).ok();
     }
     let [test, live, apart] = stacks.map(|(stack, _)| host.container(&format!("{stack}_app")));
-    let of_test = [vip(&lab, "test_db", "common")];
+    let of_test = [vip(lab, "test_db", "common")];
     resolves_to(&test, "db", &of_test);
-    resolves_to(&live, "DB", &[vip(&lab, "live_db", "live_default")]);
+    resolves_to(&live, "DB", &[vip(lab, "live_db", "live_default")]);
     resolves_to(&live, "db.common", &of_test);
-    resolves_to(&live, "app.common", &[vip(&lab, "live_app", "common")]);
+    resolves_to(&live, "app.common", &[vip(lab, "live_app", "common")]);
     let task = [host.container("live_db").address("live_default").expect("an address")];
     for name in ["tasks.db", "1.db", "db.1"] {
         resolves_to(&live, name, &task);
@@ -52,7 +57,7 @@ networks: {{common: {{external: true}}, private: {{}}}}"
     apart.denied("db").expect("another stack does not stand in");
 
     // The same for the projects of Compose.
-    weft(&lab, "network create shared").ok();
+    weft(lab, "network create shared").ok();
     let member = |project: &str| {
         let flags = format!(
             "--network shared --network-alias web --label com.docker.compose.project={project}"
@@ -145,13 +150,11 @@ fn starting_tasks_find_each_other() {
     resolves_to(&tasks[1], "tasks.db", &both);
 }
 
-#[test]
-fn host_gateway_leads_to_the_node_of_the_task() {
-    let lab = Lab::cluster("names-gateway", 1, 0);
+fn host_gateway_leads_to_the_node_of_the_task(lab: &Lab) {
     let host = lab.host(1);
     let text = "services:
   web: {image: 'IMAGE', command: [sleep, '1000'], init: true, extra_hosts: [up=host-gateway]}";
-    assert!(!deploy(&lab, "shop", text).stderr.contains("warning"));
+    assert!(!deploy(lab, "shop", text).stderr.contains("warning"));
     lab.service("published", &words("-p 8080:80 --host up:host-gateway"), SLEEP);
     lab.service(
         "server",
@@ -162,8 +165,8 @@ fn host_gateway_leads_to_the_node_of_the_task() {
         host.container(service).eventually("the host answers", 10, |c| c.tcp("up", 9001));
     }
     let hosts = "service inspect --format {{.Spec.TaskTemplate.ContainerSpec.Hosts}} shop_web";
-    assert_eq!(weft(&lab, hosts).ok(), "[up:host-gateway]");
-    weft(&lab, "service update -d --host-add a/b:host-gateway server").refused(1, &["a/b"]);
+    assert_eq!(weft(lab, hosts).ok(), "[up:host-gateway]");
+    weft(lab, "service update -d --host-add a/b:host-gateway server").refused(1, &["a/b"]);
 }
 
 #[test]
