@@ -108,6 +108,11 @@ fn asked(outcome: &Outcome, stack: &Stack, name: &str, before: Wanted) -> Option
     match outcome.words()[..] {
         ["stack", "rm", .., "shop"] | ["compose", "down"] if is_in_stack => Some(Wanted::Absent),
         ["stack", "rollback", ..] if is_in_stack => Some(rolled_back),
+        ["compose", "run", .., key] if name.strip_prefix("shop_") == Some(key) => match before {
+            _ if !outcome.is_alone => Some(Wanted::Unknown),
+            Wanted::Absent => Some(Wanted::Replicas(0)),
+            Wanted::Replicas(_) | Wanted::Present | Wanted::Unknown => None,
+        },
         ["service", "scale", .., change] => {
             let replicas = change.strip_prefix(name)?.strip_prefix('=')?;
             Some(Wanted::Replicas(replicas.parse().expect("a number of replicas")))
@@ -134,4 +139,14 @@ fn a_service_goes_only_by_a_command_that_concerns_it() {
         assert!(!may_lack_db(line, 0), "{line}");
     }
     assert!(!may_lack_db("stack rm shop", 0), "web must be gone too");
+}
+
+#[test]
+fn compose_run_deploys_a_missing_service_without_replicas() {
+    let mut intent = Intent::new();
+    let stack = Stack::new(String::new(), String::new());
+    intent.hears(&Outcome::example("compose run --entrypoint true web", 0), &stack);
+    let may_have = |replicas| intent.judge(&[("shop_web".to_owned(), replicas)].into()).is_ok();
+    assert!(may_have(0));
+    assert!(!may_have(2));
 }
