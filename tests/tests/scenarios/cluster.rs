@@ -178,6 +178,7 @@ fn wait_for_address(lab: &Lab, node: &str, address: &str) {
 }
 
 #[test]
+#[ignore = "soak: moves nodes to other addresses"]
 fn node_is_reachable_after_its_address_changes() {
     let lab = Lab::cluster_with_real_timers("moved", 1, 1);
     lab.network("shop", "10.20.0.0/24");

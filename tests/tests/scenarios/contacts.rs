@@ -61,6 +61,7 @@ fn cluster_has_nodes_of_either_ip_version_and_of_both() {
 }
 
 #[test]
+#[ignore = "soak: restarts several managers"]
 fn one_command_reunites_moved_managers_and_a_closed_worker_follows_their_name() {
     let lab = Lab::started("reconnect", 4);
     set_names(&lab, "10.99.0.1 n1.test\n");

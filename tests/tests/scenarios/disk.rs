@@ -47,6 +47,7 @@ fn create(host: &Host, name: &str) -> Output {
 }
 
 #[test]
+#[ignore = "soak: fills disks"]
 fn managers_with_full_disks_reject_writes_and_recover() {
     let lab = Lab::new("disk", 3);
     start_on(&lab, TMPFS);

@@ -166,6 +166,7 @@ fn containers_and_an_external_namespace_reach_each_other_by_name() {
 }
 
 #[test]
+#[ignore = "soak: sends traffic through several failures"]
 fn connections_survive_crashes_of_daemon_and_wireguard_process() {
     let lab = lab("enc-kill", 2);
     all_reach_all(&lab, 2);
@@ -357,6 +358,7 @@ fn wait_rotated(host: &Host, other: &Host, was: &Identity) {
 }
 
 #[test]
+#[ignore = "soak: sends traffic through several failures"]
 fn key_rotation_under_load_loses_no_packets() {
     let lab = lab("enc-rotate", 2);
     all_reach_all(&lab, 2);

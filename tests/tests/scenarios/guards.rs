@@ -33,11 +33,11 @@ const EVENTS: [(&str, Event); 10] = [
 
 /// Makes the tests of each guard. It does not compile if one is left out.
 macro_rules! table {
-    ($($(#[$class:meta])? $module:ident: $guard:ident,)*) => {
+    ($($module:ident: $guard:ident,)*) => {
         const _: fn(Guard) = |guard| match guard { $(Guard::$guard => ()),* };
         $(mod $module {
             #[test]
-            $(#[$class])?
+            #[ignore = "soak: each guard takes minutes"]
             fn holds_or_the_user_is_told() {
                 super::play(super::Guard::$guard);
             }
@@ -53,15 +53,10 @@ macro_rules! table {
 
 table! {
     allow: Allow,
-    #[ignore = "soak: each guard takes minutes"]
     egress: Egress,
-    #[ignore = "soak: each guard takes minutes"]
     accept: Accept,
-    #[ignore = "soak: each guard takes minutes"]
     policy: Policy,
-    #[ignore = "soak: each guard takes minutes"]
     confinement: Confinement,
-    #[ignore = "soak: each guard takes minutes"]
     password: Password,
 }
 

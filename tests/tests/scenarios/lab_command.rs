@@ -252,6 +252,7 @@ fn not_empty(text: String) -> Result<String, String> {
 }
 
 #[test]
+#[ignore = "soak: starts many labs"]
 fn killed_and_failed_commands_leave_nothing() {
     let user = User::new("sites: {a: {nat: double, delay: 1ms}}\nnodes: {n1: {}, n2: {site: a}}");
     let dir = user.labs.join(&user.name);

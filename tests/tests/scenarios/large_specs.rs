@@ -14,6 +14,7 @@ fn create(lab: &Lab, env: &str, flags: &str, command: &str) -> Output {
 }
 
 #[test]
+#[ignore = "soak: starts many tasks"]
 fn tasks_with_large_specs_start_and_do_not_stay_in_the_assignments() {
     let lab = Lab::cluster("large-specs", 1, 0);
     let host = lab.host(1);

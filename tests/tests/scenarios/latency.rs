@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use weft_tests::{Lab, eventually};
 
 #[test]
+#[ignore = "soak: needs the whole machine"]
 fn managers_with_high_latency_elect_a_leader_and_create_large_services() {
     let lab = Lab::cluster_with_real_timers("regions", 3, 0);
     // Between two managers: 75 ms in each direction, 20 Mbit/s.

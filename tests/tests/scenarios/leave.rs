@@ -156,6 +156,7 @@ fn removed_while_cut_off(name: &str) -> (Lab, String) {
 }
 
 #[test]
+#[ignore = "soak: waits for nodes to be taken for down"]
 fn removed_node_stops_its_tasks_and_releases_their_addresses() {
     let (lab, _) = removed_while_cut_off("heard");
     lab.heal();

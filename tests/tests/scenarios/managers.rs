@@ -105,6 +105,7 @@ fn names_and_virtual_addresses_work_without_managers() {
 }
 
 #[test]
+#[ignore = "soak: restarts several managers"]
 fn cluster_recovers_after_a_crash_of_all_managers() {
     let lab = Lab::cluster_with_real_timers("all-killed", 3, 0);
     lab.network("shop", "10.20.0.0/24");
@@ -154,6 +155,7 @@ fn cluster_recovers_after_a_crash_of_all_managers() {
 }
 
 #[test]
+#[ignore = "soak: restarts several managers"]
 fn nodes_join_during_a_crash_of_the_leader() {
     let lab = Lab::cluster_with_real_timers("join-kill", 3, 0);
     lab.network("shop", "10.20.0.0/24");

@@ -163,6 +163,7 @@ fn tasks_wait_for_their_driver_and_use_its_network_across_nodes() {
 }
 
 #[test]
+#[ignore = "soak: crashes the daemon at each of many steps"]
 fn calls_stay_balanced_when_daemon_or_driver_fail() {
     let lab = Lab::cluster("drivers-faults", 1, 0);
     let (host, driver) = (lab.host(1), Driver::on_socket(&lab, 1));
@@ -298,6 +299,7 @@ fn driver_may_do_what_docker_tolerates() {
 }
 
 #[test]
+#[ignore = "soak: tries each kind of driver"]
 fn driver_chooses_name_and_mac_address_of_an_interface_or_provides_none() {
     const MAC: &str = "ee:00:00:00:00:07";
     let lab = Lab::cluster("drivers-interface", 1, 0);

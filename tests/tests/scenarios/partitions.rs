@@ -192,6 +192,7 @@ fn node_drained_while_disconnected_stops_its_tasks() {
 }
 
 #[test]
+#[ignore = "soak: waits for nodes to be taken for down"]
 fn services_are_unaffected_when_the_leader_is_disconnected() {
     let lab = Lab::cluster_with_real_timers("leader-silent", 3, 2);
     lab.network("shop", "10.20.0.0/24");

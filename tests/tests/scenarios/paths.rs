@@ -99,6 +99,7 @@ fn connection_survives_a_detour_a_restart_and_the_return() {
 }
 
 #[test]
+#[ignore = "soak: waits for nodes to be taken for down"]
 fn manager_that_is_cut_off_stops_neither_tasks_nor_routes() {
     let lab = shop("paths-manager", "--attachable");
     lab.host(1).cli("route create -d --no-tls a.test web:80").ok();

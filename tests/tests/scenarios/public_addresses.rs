@@ -132,6 +132,7 @@ fn managers_and_workers_of_two_clouds_form_one_cluster() {
 }
 
 #[test]
+#[ignore = "soak: moves nodes to other addresses"]
 fn twin_machines_need_no_option_and_follow_a_manager_to_its_new_address() {
     let lab = Lab::new("twins", 2);
     let sites = [1, 2].map(|n| cloud(&lab, &[(n, FIRST)]));

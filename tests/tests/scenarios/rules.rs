@@ -58,6 +58,7 @@ fn flows(lab: &Lab, flags: &str) -> String {
 }
 
 #[test]
+#[ignore = "soak: sends traffic through several failures"]
 fn all_connections_are_counted_across_a_crash_and_an_update() {
     let (lab, _servers) = cluster("flows");
     lab.serve("db", &words("--network net --constraint node.hostname==n1"));
@@ -160,6 +161,7 @@ fn names_open_their_addresses_in_time_and_close_with_their_rules() {
 }
 
 #[test]
+#[ignore = "soak: sends traffic through several failures"]
 fn no_packet_passes_at_the_start_with_full_sets_without_the_daemon_or_after_removal() {
     let (lab, _servers) = cluster("rules-closed");
     lab.outside("nft 'table inet t { counter c { }; chain p { type filter hook prerouting priority 0; ip daddr 198.18.0.0/15 counter name c; }; }'").ok();

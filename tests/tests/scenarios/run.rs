@@ -273,6 +273,7 @@ fn lifecycle(host: &Host, image: &str) {
 }
 
 #[test]
+#[ignore = "soak: crashes the daemon at each of many steps"]
 fn daemon_crash_at_any_point_leaves_a_consistent_state() {
     let lab = Lab::new("run-crash", 1);
     let host = lab.host(1);

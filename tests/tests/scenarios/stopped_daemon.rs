@@ -25,6 +25,7 @@ fn shut_down(host: &Host) {
 }
 
 #[test]
+#[ignore = "soak: waits for nodes to be taken for down"]
 fn tasks_of_a_stopped_leader_serve_until_they_end_or_the_host_shuts_down() {
     let lab = Lab::cluster_with_real_timers("stopped-leader", 3, 0);
     lab.serve("web", &words("--mode global -p 8080:80"));

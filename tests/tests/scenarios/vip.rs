@@ -133,6 +133,7 @@ fn connections_survive_changes_of_other_backends() {
 /// Four services with two tasks on eight dual-stack networks have as many elements as 64 services
 /// on one network, with far fewer containers.
 #[test]
+#[ignore = "soak: starts many tasks"]
 fn containers_on_large_networks_get_only_the_vips_that_they_use() {
     let lab = Lab::cluster("vip-large", 1, 0);
     let host = lab.host(1);

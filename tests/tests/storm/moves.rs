@@ -49,6 +49,7 @@ enum Fault {
 }
 
 #[test]
+#[ignore = "soak: needs the whole machine"]
 fn moves_with_faults_lose_no_commit() {
     let mut database = Database::new();
     assert!(!database.play(FIRST_PASS, Fault::FullTarget));

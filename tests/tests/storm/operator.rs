@@ -126,6 +126,7 @@ fn fixed_seeds() {
 }
 
 #[test]
+#[ignore = "soak: waits for the cluster to settle"]
 fn top_sees_a_lost_node_that_the_managers_cannot_record() {
     let script = ["found 3", "fill-disk n1", "fill-disk n3", "power-cut n2; wait 3000", "settle"];
     assert!(
@@ -135,6 +136,7 @@ fn top_sees_a_lost_node_that_the_managers_cannot_record() {
 }
 
 #[test]
+#[ignore = "soak: waits for the cluster to settle"]
 fn restored_managers_learn_of_a_task_that_ended_under_an_earlier_daemon() {
     let script = [
         "found 1",

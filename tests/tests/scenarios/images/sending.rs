@@ -102,6 +102,7 @@ fn builds_and_deploys(lab: &Lab, laptop: &Laptop<'_>) {
 }
 
 #[test]
+#[ignore = "soak: builds or pulls several images"]
 fn buildah_builds_when_docker_does_not_answer() {
     let lab = cluster("build-buildah", 1, 1);
     let laptop = Laptop::new(&lab);
@@ -221,6 +222,7 @@ fn archives_are_sent_or_refused() {
 
 /// psviderski/uncloud#350, moby/moby#36295 and basecamp/kamal#270.
 #[test]
+#[ignore = "soak: builds or pulls several images"]
 fn builds_are_collected_and_the_last_needed_copy_stays() {
     let lab = Lab::new("build-needs", 3);
     let (manager, worker) = (lab.host(1), lab.host(2));

@@ -20,6 +20,7 @@ fn runs(host: &Host, service: &str, id: &str) {
 }
 
 #[test]
+#[ignore = "soak: builds or pulls several images"]
 fn one_download_serves_the_cluster_and_outlasts_tag_and_registry() {
     let lab = hosts("image-share", 4);
     lab.found(1, 2);

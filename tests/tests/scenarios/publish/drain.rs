@@ -85,6 +85,7 @@ fn request(to: &str, lines: usize) -> io::Result<()> {
 }
 
 #[test]
+#[ignore = "soak: sends traffic through several failures"]
 fn no_request_is_lost() {
     let lab = Lab::cluster_with_real_timers("drain", 3, 0);
     lab.network("shop", "10.20.0.0/24");

@@ -51,6 +51,7 @@ fn edge_shares_port_443_with_the_cluster_and_reaches_closed_nodes() {
 }
 
 #[test]
+#[ignore = "soak: restarts the edge and its managers"]
 fn edge_waits_for_its_port_passes_the_firewall_and_returns_without_managers() {
     let lab = Lab::new("route-nodes", 2);
     let worker = lab.host(2);

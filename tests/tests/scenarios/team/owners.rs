@@ -188,6 +188,7 @@ fn a_right_that_was_taken_away_does_not_stay_with_the_service() {
 }
 
 #[test]
+#[ignore = "soak: builds or pulls several images"]
 fn the_build_of_a_user_stays_and_another_user_may_build_the_same() {
     let lab = Lab::new("user-builds", 1);
     let laptop = crate::contexts::laptop_of(&lab);

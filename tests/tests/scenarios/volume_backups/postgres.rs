@@ -26,6 +26,7 @@ fn sql(query: &str) -> String {
 }
 
 #[test]
+#[ignore = "soak: starts PostgreSQL several times"]
 fn database_returns_with_all_commits_from_before_its_backup() {
     let lab = Lab::new("backups-postgres", 2);
     let sh = |script: &str| shell(&lab, 1, script);
