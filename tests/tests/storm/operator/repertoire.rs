@@ -212,7 +212,10 @@ const CLUSTER: Lines = &[
     ),
     // A fault could swallow the only copy of the new key.
     (1, "settle; weft cluster update --autolock{|; weft cluster unlock-key --rotate}; settle"),
-    (1, "kill-daemon $a; mend; on $a weft cluster unlock"),
+    (
+        1,
+        "{|settle; weft cluster update --autolock; settle; }kill-daemon $a; mend; on $a weft cluster unlock",
+    ),
     (1, "settle; power-cut $a $b; wait 3000; on $c weft cluster init --force-new-cluster; settle"),
 ];
 
