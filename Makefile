@@ -10,6 +10,9 @@ DEMO := deploy/demo/demo.sh
 
 .PHONY: help root setup setup-lab setup-deb build release demo demo-shell demo-down lab-vms lab-shell test check docs fix bench soak interop mutants fuzz deb dist install uninstall
 
+# Optimizing one of the large crates takes up to 3.7 GB of memory, and cargo would do several at once.
+release deb dist: export CARGO_BUILD_JOBS ?= $(shell awk '/^MemTotal:/ { print ($$2 < 7e6 ? 1 : $$2 < 14e6 ? 2 : "default") }' /proc/meminfo 2>/dev/null || echo default)
+
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 

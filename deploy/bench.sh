@@ -72,6 +72,6 @@ fi
 # A manager has a connection for each simulated worker.
 ulimit -n "$(ulimit -Hn)"
 [ -n "${PROGRAM:-}" ] || make --no-print-directory dist ARCH="$(uname -m)"
-cargo build --profile lto -p weft --examples
+cargo build --release -p weft --examples
 # The benchmark program itself does not need optimisation; the debug profile shares its build with the tests.
 cargo bench --profile dev --workspace --bench figures -- "${figures[@]}" </dev/null

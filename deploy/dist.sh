@@ -2,7 +2,7 @@
 # Writes static programs, their Debian packages, the clients for macOS, NOTICES and SHA256SUMS to target/dist.
 #
 #   dist.sh [x86_64|aarch64|macos]...    by default all, but on arm64 not x86_64
-#   LTO=0, LTO=1                         without or with link-time optimization; by default with it, given 10 GB of memory
+#   LTO=1                                add link-time optimization, which needs 8 GB of memory
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -27,30 +27,26 @@ dpkg --compare-versions "${glibc#* }" ge 2.34 ||
 # Missing tools must show before the first long build.
 [ "$own" = aarch64 ] || [ -z "${wanted[aarch64]:-}" ] || deploy/cross.sh true
 
-if [ -z "${LTO:-}" ] && [ "$(awk '/^MemTotal:/ { print $2 }' /proc/meminfo)" -lt 10000000 ]; then
-  echo "warning: building without link-time optimization, which needs 10 GB of memory" >&2
-  LTO=0
-fi
-case ${LTO:-1} in
-  0) profile=release ;;
-  1) profile=lto ;;
+case ${LTO:-0} in
+  0) ;;
+  1) export CARGO_PROFILE_RELEASE_LTO=fat ;;
   *) fail "invalid value LTO=$LTO" "0 or 1" ;;
 esac
 
 # Builds the program of an architecture, and prints its path.
 build() {
-  local cargo=(cargo rustc --locked --profile "$profile" --package weft --bin weft) target=$1-unknown-linux-gnu
+  local cargo=(cargo rustc --locked --release --package weft --bin weft) target=$1-unknown-linux-gnu
   local static=(-- -C target-feature=+crt-static)
   if [ "$1" = x86_64 ]; then
     # Only the last crate gets the flag: macros cannot be built with it.
-    "${cargo[@]}" "${static[@]}" && echo "$built/$profile/weft"
+    "${cargo[@]}" "${static[@]}" && echo "$built/release/weft"
     return
   fi
   [ "$own" = aarch64 ] || cargo=(deploy/cross.sh "${cargo[@]}")
   # The static C library reaches 4,096 entries of the global offset table, which position-independent
   # code can exceed. On arm64, rustc links a static program at a fixed address anyway.
   CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_RUSTFLAGS="-C relocation-model=static" \
-    "${cargo[@]}" --target "$target" "${static[@]}" && echo "$built/$target/$profile/weft"
+    "${cargo[@]}" --target "$target" "${static[@]}" && echo "$built/$target/release/weft"
 }
 
 # The packages of both architectures take their manual pages from this program.

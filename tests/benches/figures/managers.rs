@@ -118,7 +118,7 @@ pub fn socket(host: &Host) -> String {
 
 /// Runs the load generator and returns its measurements.
 pub fn load(host: &Host, args: &[&str]) -> BTreeMap<String, f64> {
-    let program = image::built().with_file_name("lto/examples/load").display().to_string();
+    let program = image::built().with_file_name("release/examples/load").display().to_string();
     let argv = [&[program.as_str()], args].concat();
     let output = host.command(&argv).stderr(Stdio::inherit()).output().expect("the program runs");
     let text = String::from_utf8_lossy(&output.stdout);
