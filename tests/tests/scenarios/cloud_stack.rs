@@ -33,7 +33,6 @@ networks:
 ";
 
 #[test]
-#[ignore = "soak: each command of the firewall takes seconds"]
 fn three_cloud_hosts_with_firewalld_serve_a_stack_from_harbor() {
     let lab = Lab::new("cloud-stack", 3);
     let _sites = [1, 2, 3].map(|n| cloud(&lab, &[(n, FIRST)]));

@@ -218,7 +218,6 @@ fn cluster_works_behind_firewalld_with_default_settings() {
 }
 
 #[test]
-#[ignore = "soak: each command of the firewall takes seconds"]
 fn cluster_works_behind_ufw_after_the_printed_commands() {
     let lab = Lab::new("ufw", 2);
     let _outside =

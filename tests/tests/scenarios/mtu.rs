@@ -44,7 +44,6 @@ fn remove(lab: &Lab, service: &str, ingress: &str) {
 }
 
 #[test]
-#[ignore = "soak: waits for the probes of each path"]
 fn tcp_follows_the_mtu_of_each_path() {
     let lab = Lab::new("mtu", 1 + PATHS.len());
     for (n, mtu) in (1..).zip([9000].into_iter().chain(PATHS)) {

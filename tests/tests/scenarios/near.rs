@@ -77,7 +77,6 @@ fn connections_stay_near_while_a_task_serves_there() {
 }
 
 #[test]
-#[ignore = "soak: waits for nodes to be taken for down"]
 fn node_keeps_its_tasks_for_its_own_time() {
     let lab = Lab::cluster_with_real_timers("down-after", 1, 2);
     let status = |node: &str| weft(&lab, &format!("node inspect -f {{{{.Status.State}}}} {node}"));

@@ -26,7 +26,6 @@ fn ids(host: &Host) -> String {
 }
 
 #[test]
-#[ignore = "soak: fills disks"]
 fn unused_images_go_when_the_disk_fills_and_a_full_disk_leaves_no_half_image() {
     let lab = Lab::new("image-gc", 1);
     let (host, _registry) = (lab.host(1), lab.registry(5000));

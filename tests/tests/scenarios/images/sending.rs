@@ -102,7 +102,6 @@ fn builds_and_deploys(lab: &Lab, laptop: &Laptop<'_>) {
 }
 
 #[test]
-#[ignore = "soak: builds or pulls several images"]
 fn buildah_builds_when_docker_does_not_answer() {
     let lab = cluster("build-buildah", 1, 1);
     let laptop = Laptop::new(&lab);
