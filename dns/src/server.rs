@@ -143,12 +143,12 @@ impl Server {
         udp.set_nonblocking(true).and_then(|()| tcp.set_nonblocking(true)).map_err(socket)?;
         let udp = tokio::net::UdpSocket::from_std(udp).map_err(socket)?;
         let tcp = tokio::net::TcpListener::from_std(tcp).map_err(socket)?;
-        let port = udp.local_addr().map_err(socket)?.port();
+        let address = udp.local_addr().map_err(socket)?;
         let sandbox = Arc::new(Sandbox::new(key, self.shared.clone(), dns_client));
         let mut tasks = JoinSet::new();
         let (own, udp) = (sandbox.clone(), Arc::new(udp));
         tasks.spawn_on(
-            keep_serving(move || udp::serve(own.clone(), udp.clone(), port)),
+            keep_serving(move || udp::serve(own.clone(), udp.clone(), address)),
             &self.runtime,
         );
         let (own, tcp) = (sandbox.clone(), Arc::new(tcp));

@@ -21,12 +21,12 @@ use crate::limits::ACCEPT_PAUSE;
 const DNS_PORT: u16 = 53;
 
 /// Serves until the future is dropped.
-pub(super) async fn serve(sandbox: Arc<Sandbox>, socket: Arc<UdpSocket>, own_port: u16) {
+pub(super) async fn serve(sandbox: Arc<Sandbox>, socket: Arc<UdpSocket>, address: SocketAddr) {
     sandbox.known().await;
     let mut side = Side {
         sandbox,
         socket: socket.clone(),
-        own_port,
+        address,
         forwarded: JoinSet::new(),
         rng: rand::make_rng(),
     };
@@ -48,7 +48,7 @@ pub(super) async fn serve(sandbox: Arc<Sandbox>, socket: Arc<UdpSocket>, own_por
 struct Side {
     sandbox: Arc<Sandbox>,
     socket: Arc<UdpSocket>,
-    own_port: u16,
+    address: SocketAddr,
     forwarded: JoinSet<()>,
     rng: StdRng,
 }
@@ -79,11 +79,17 @@ impl Side {
         })
     }
 
+    /// The kernel may give a client on another address the port number of this socket.
+    fn is_own(&self, peer: SocketAddr) -> bool {
+        let own = self.address.ip();
+        peer.port() == self.address.port() && (peer.ip() == own || own.is_unspecified())
+    }
+
     /// Processes one query; returns whether the reply is ready.
     fn one(&mut self, query: &[u8], peer: SocketAddr, out: &mut Vec<u8>) -> bool {
         // An answer to another resolver, or to this one, could come back as a query in an endless
         // loop.
-        if [0, DNS_PORT, self.own_port].contains(&peer.port()) {
+        if [0, DNS_PORT].contains(&peer.port()) || self.is_own(peer) {
             return false;
         }
         match self.sandbox.step(query, Transport::Udp, &mut self.rng, out) {

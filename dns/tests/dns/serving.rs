@@ -236,3 +236,13 @@ async fn noise_of_one_sandbox_does_not_affect_others() {
     let heard = server.stats("c1").unwrap().queries;
     assert!(heard > 500, "the noise was there: {heard}");
 }
+
+#[tokio::test]
+async fn client_with_the_port_number_of_the_server_is_answered() {
+    let (_server, address) = serve(zones(Synced::Complete), dns_client(&["n1"]));
+    let socket = tokio::net::UdpSocket::bind((ip("127.0.0.77"), address.port())).await.unwrap();
+    socket.connect(address).await.unwrap();
+    socket.send(&message("web.", RecordType::A).to_vec().unwrap()).await.unwrap();
+    let reply = Message::from_vec(&receive(&socket).await.expect("an answer")).unwrap();
+    assert_eq!(reply.answers[0].data.ip_addr(), Some(ip("10.0.1.10")));
+}
