@@ -44,12 +44,33 @@ pub struct Project {
     pub variables: BTreeMap<String, String>,
     /// Whether it was read by [`load_compose`].
     pub is_compose: bool,
-    /// Keys of the services that their profiles leave out.
-    pub inactive: Vec<String>,
+    /// The services that their profiles leave out, by their keys.
+    pub inactive: BTreeMap<String, Node>,
     interpolated: bool,
+    /// An `include` comes after those that it contains.
+    includes: Vec<Include>,
+}
+
+/// The variables that an `include` adds, and the files that see them.
+struct Include {
+    files: BTreeSet<PathBuf>,
+    variables: Variables,
 }
 
 impl Project {
+    /// Returns the value of a variable in the file that `place` comes from.
+    pub fn variable(&self, name: &str, place: &Node) -> Option<&str> {
+        let file = place.diagnostic("").file;
+        let included = || {
+            self.includes
+                .iter()
+                .rev()
+                .filter(|include| include.files.contains(Path::new(&*file)))
+                .find_map(|include| include.variables.get(name))
+        };
+        self.variables.get(name).or_else(included).map(String::as_str)
+    }
+
     /// Reads a file that needs no variables and no other files.
     pub fn from_text(name: &str, text: &str, warnings: &mut Vec<Diagnostic>) -> Result<Self> {
         let options = Options {
@@ -105,14 +126,8 @@ pub fn load_compose(
 
 /// Returns the environment, and the variables of the files of a project in `directory`.
 pub fn variables(options: &Options<'_>, directory: &Path) -> Result<Variables> {
-    let mut loader = Loader {
-        options,
-        inactive: Vec::new(),
-        warnings: &mut Vec::new(),
-        budget: Budget::default(),
-        compose: Some(directory),
-        named: &[],
-    };
+    let warnings = &mut Vec::new();
+    let mut loader = Loader { compose: Some(directory), ..Loader::new(options, warnings) };
     Ok(loader.surroundings()?.1)
 }
 
@@ -122,18 +137,11 @@ fn load_project(
     named: &[String],
     warnings: &mut Vec<Diagnostic>,
 ) -> Result<Project> {
-    let mut loader = Loader {
-        options,
-        inactive: Vec::new(),
-        warnings,
-        budget: Budget::default(),
-        compose,
-        named,
-    };
+    let mut loader = Loader { compose, named, ..Loader::new(options, warnings) };
     let (directory, variables) = loader.surroundings()?;
     let scope = Scope { directory: &directory, variables: &[&variables], depth: 0 };
     let mut root = loader.project(options.files, scope)?;
-    let inactive = loader.inactive;
+    let Loader { inactive, includes, .. } = loader;
     if !options.skip_interpolation {
         match compose {
             Some(_) => meaning::rewrite(&mut root, warnings)?,
@@ -144,6 +152,7 @@ fn load_project(
     Ok(Project {
         root,
         inactive,
+        includes,
         variables,
         is_compose: compose.is_some(),
         interpolated: !options.skip_interpolation,
@@ -156,14 +165,7 @@ pub fn load_as(
     shape: &Shape,
     warnings: &mut Vec<Diagnostic>,
 ) -> Result<Node> {
-    let mut loader = Loader {
-        options,
-        inactive: Vec::new(),
-        warnings,
-        budget: Budget::default(),
-        compose: None,
-        named: &[],
-    };
+    let mut loader = Loader::new(options, warnings);
     let (directory, variables) = loader.surroundings()?;
     let scope = Scope { directory: &directory, variables: &[&variables], depth: 0 };
     let path = options.files.first().map_or(Path::new(""), PathBuf::as_path);
@@ -205,7 +207,10 @@ fn named_by(reference: &Node) -> impl Fn(Diagnostic) -> Diagnostic {
 type Extended = BTreeMap<PathBuf, Rc<Node>>;
 
 struct Loader<'a> {
-    inactive: Vec<String>,
+    inactive: BTreeMap<String, Node>,
+    includes: Vec<Include>,
+    /// The stack files that have been read so far.
+    files: Vec<PathBuf>,
     options: &'a Options<'a>,
     warnings: &'a mut Vec<Diagnostic>,
     budget: Budget,
@@ -215,7 +220,20 @@ struct Loader<'a> {
     named: &'a [String],
 }
 
-impl Loader<'_> {
+impl<'a> Loader<'a> {
+    fn new(options: &'a Options<'a>, warnings: &'a mut Vec<Diagnostic>) -> Self {
+        Self {
+            inactive: BTreeMap::new(),
+            includes: Vec::new(),
+            files: Vec::new(),
+            options,
+            warnings,
+            budget: Budget::default(),
+            compose: None,
+            named: &[],
+        }
+    }
+
     /// Returns the directory of the first file, and the variables.
     fn surroundings(&mut self) -> Result<(PathBuf, Variables)> {
         let options = self.options;
@@ -302,7 +320,9 @@ impl Loader<'_> {
             active.extend(implied.iter().map(String::as_str));
             services.retain(|key, service| {
                 let is_active = self.take_profiles(service, &active);
-                self.inactive.extend((!is_active).then(|| key.clone()));
+                if !is_active {
+                    self.inactive.insert(key.clone(), std::mem::take(service));
+                }
                 is_active
             });
             services.values_mut().try_for_each(|service| self.environment(service, scope))?;
@@ -312,6 +332,7 @@ impl Loader<'_> {
 
     /// Reads one file into the long form.
     fn file(&mut self, path: &Path, scope: Scope<'_>) -> Result<Node> {
+        self.files.push(path.to_owned());
         self.file_as(path, &keys::FILE, scope)
     }
 
@@ -348,7 +369,10 @@ impl Loader<'_> {
         let own = self.variables(scope.variables, &env_files, directory)?;
         let variables = &[scope.variables, &[&own]].concat();
         let scope = Scope { directory, variables, ..scope.follow(include)? };
+        let first = self.files.len();
         let mut root = self.project(&files, scope)?;
+        let files = self.files[first..].iter().cloned().collect();
+        self.includes.push(Include { files, variables: own });
         root.remove("name");
         Ok(root)
     }

@@ -313,3 +313,31 @@ fn rest_of_a_password_is_not_named_as_a_variable() {
     let all = warnings.join("\n").to_lowercase();
     assert!(warnings.len() == 4 && all.contains("unset") && !all.contains("hunter2"), "{all}");
 }
+
+#[test]
+fn variables_of_an_include_are_seen_only_by_its_files() {
+    let (project, _) = read(&[
+        ("1.yml", "include: [a/a.yml, b/b.yml]\nsecrets: {main: {environment: KEY}}"),
+        (
+            "a/a.yml",
+            "include: [c/c.yml]\nsecrets: {a: {environment: KEY}, set: {environment: SET}}",
+        ),
+        ("a/.env", "KEY=a\nSET=a"),
+        ("a/c/c.yml", "secrets: {nested: {environment: KEY}}"),
+        ("a/c/.env", "KEY=c"),
+        ("b/b.yml", "secrets: {b: {environment: KEY}}"),
+        ("b/.env", "KEY=b"),
+    ])
+    .unwrap();
+    for (key, value) in [
+        ("main", None),
+        ("a", Some("a")),
+        ("b", Some("b")),
+        ("nested", Some("a")),
+        ("set", Some("set")),
+    ] {
+        let secret = project.root.get("secrets").unwrap().get(key).unwrap();
+        let name = secret.get("environment").unwrap();
+        assert_eq!(project.variable(name.text(), name), value, "{key}");
+    }
+}

@@ -98,20 +98,22 @@ impl Converter<'_> {
 
     /// An argument without a value takes that of the variable, or else the Dockerfile's default.
     fn argument(&self, (name, value): (&str, &Node)) -> Option<String> {
-        let value = if value.is_null() { self.project.variables.get(name)? } else { value.text() };
+        let value =
+            if value.is_null() { self.project.variable(name, value)? } else { value.text() };
         Some(format!("{name}={value}"))
     }
 
     fn build_secret(&self, node: &Node, build: &mut Build) -> Result<String> {
         let source = node.require("source")?.text();
         let id = node.get("target").map_or(source, Node::text);
-        let key = |key| Some(self.definition("secrets", source)?.get(key)?.text());
+        let key = |key| self.definition("secrets", source)?.get(key);
         let from = if let Some(file) = key("file") {
-            format!("src={file}")
-        } else if let Some(value) = key("environment").and_then(|it| self.project.variables.get(it))
+            format!("src={}", file.text())
+        } else if let Some(value) =
+            key("environment").and_then(|name| self.project.variable(name.text(), name))
         {
             let variable = format!("WEFT_BUILD_SECRET_{}", build.environment.len());
-            build.environment.insert(variable.clone(), value.clone());
+            build.environment.insert(variable.clone(), value.to_owned());
             format!("env={variable}")
         } else {
             return Err(node.diagnostic(

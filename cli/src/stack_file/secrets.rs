@@ -43,8 +43,8 @@ impl Converter<'_> {
         source.parse(|text| match key {
             _ if self.purpose == Purpose::Check => Ok(Vec::new()),
             "file" => read(text),
-            "environment" => match self.project.variables.get(text) {
-                Some(value) => Ok(value.clone().into_bytes()),
+            "environment" => match self.project.variable(text, source) {
+                Some(value) => Ok(value.into()),
                 None => Err(format!("the variable {text} is not set")),
             },
             BASE64 => BASE64_STANDARD.decode(text).map_err(|_| "is not base64".to_owned()),

@@ -139,7 +139,7 @@ impl Converter<'_> {
             .root
             .entries_of("services")
             .map(|(key, _)| key)
-            .chain(self.project.inactive.iter().map(String::as_str));
+            .chain(self.project.inactive.keys().map(String::as_str));
         match keys.find(|key| key.eq_ignore_ascii_case(client)) {
             Some(key) => parse(&self.name("services", key)),
             None if client == "*" || client.starts_with('/') => {
