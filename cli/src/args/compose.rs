@@ -43,15 +43,8 @@ pub struct ProjectFlags {
 pub enum ComposeCommand {
     /// Build and deploy the project, and wait for its services
     Up(UpArgs),
-    /// Remove the services, networks, secrets and configs of the project
-    Down {
-        /// Also delete its volumes, except external ones and those of relative directories
-        #[arg(short, long)]
-        volumes: bool,
-        /// Has no effect: all services are removed
-        #[arg(long, hide = true)]
-        remove_orphans: bool,
-    },
+    /// Remove services, and the networks, secrets and configs that no others use
+    Down(DownArgs),
     /// List the tasks of the project
     Ps {
         /// Also list the tasks that have ended
@@ -166,6 +159,19 @@ pub struct UpArgs {
     #[arg(short, long)]
     pub quiet: bool,
     /// Services to deploy [default: all]
+    #[arg(value_name = "SERVICE")]
+    pub services: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct DownArgs {
+    /// Also delete their volumes, except external ones and those of relative directories
+    #[arg(short, long)]
+    pub volumes: bool,
+    /// Also remove the services that the files do not have
+    #[arg(long)]
+    pub remove_orphans: bool,
+    /// Services to remove [default: those of the files and active profiles]
     #[arg(value_name = "SERVICE")]
     pub services: Vec<String>,
 }

@@ -1,5 +1,6 @@
 //! Files of Compose, with its meaning.
 
+mod selection;
 mod shop;
 
 use std::fs;

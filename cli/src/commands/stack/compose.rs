@@ -3,8 +3,10 @@
 mod archive;
 mod defaults;
 mod down;
+mod former_name;
 mod mounts;
 mod project;
+mod selection;
 mod up;
 
 use std::io::IsTerminal as _;
@@ -16,6 +18,7 @@ use weft_docker_types::json::{
 };
 use weft_proto::v1;
 
+use self::{project::Source, selection::Selection};
 use super::{files::with_warnings, services_of};
 use crate::{
     args::{
@@ -29,14 +32,18 @@ use crate::{
 };
 
 pub async fn run(client: &Client, args: ComposeArgs, context: &mut Context<'_>) -> Result {
-    let project = &args.project;
+    let mut source = Source::new(args.project);
+    former_name::keep(client, &mut source, context).await?;
+    let source = &source;
     match args.command {
-        ComposeCommand::Config { quiet, services } => config(project, quiet, services, context),
-        ComposeCommand::Up(args) => Box::pin(up::run(client, project, &args, &[], context)).await,
-        ComposeCommand::Down { volumes, .. } => down::run(client, project, volumes, context).await,
+        ComposeCommand::Config { quiet, services } => {
+            config(&source.flags, quiet, services, context)
+        }
+        ComposeCommand::Up(args) => Box::pin(up::run(client, source, &args, &[], context)).await,
+        ComposeCommand::Down(args) => Box::pin(down::run(client, source, &args, context)).await,
         ComposeCommand::Ps { all, list, services } => {
             let mut tasks = Vec::new();
-            for spec in deployed(client, project, &services).await? {
+            for spec in deployed(client, source, &services).await? {
                 let request = v1::ListTasksRequest { service: spec.name, ..Default::default() };
                 tasks.extend(service::tasks(client, "compose ps", request).await?);
             }
@@ -45,17 +52,17 @@ pub async fn run(client: &Client, args: ComposeArgs, context: &mut Context<'_>) 
         }
         ComposeCommand::Logs { flags, no_log_prefix, services, .. } => {
             let names = Vec::from_iter(
-                deployed(client, project, &services).await?.into_iter().map(|it| it.name),
+                selected(client, source, &services, context).await?.into_iter().map(|it| it.name),
             );
             if names.is_empty() {
-                return super::nothing_found(&project::name(project)?, context);
+                return super::nothing_found(&source.name()?, context);
             }
             let flags = TaskLogFlags { raw: flags.raw || no_log_prefix, ..flags };
             logs::services(client, "compose logs", names, &flags, context).await
         }
         ComposeCommand::Restart { services } => {
             let mut targets = Vec::new();
-            for spec in deployed(client, project, &services).await? {
+            for spec in selected(client, source, &services, context).await? {
                 if !is_job(&spec) || !services.is_empty() {
                     targets.push(
                         Box::pin(service::restart(client, "compose restart", &spec.name, context))
@@ -65,7 +72,8 @@ pub async fn run(client: &Client, args: ComposeArgs, context: &mut Context<'_>) 
             }
             converge::wait(client, targets, false, context).await
         }
-        ComposeCommand::Exec { detach, index, line } => {
+        ComposeCommand::Exec { detach, index, mut line } => {
+            line.fill_variables(source);
             let ((key, command), tty) = (line.split(), line.has_terminal(context) && !detach);
             let OneOffFlags { env, user, workdir, entrypoint } = line.flags;
             if command.is_empty() || entrypoint.is_some() {
@@ -74,7 +82,7 @@ pub async fn run(client: &Client, args: ComposeArgs, context: &mut Context<'_>) 
                     "takes a service and a command, and no --entrypoint",
                 ));
             }
-            let name = deployed(client, project, &[key]).await?.pop().unwrap_or_default().name;
+            let name = deployed(client, source, &[key]).await?.pop().unwrap_or_default().name;
             let container = match index {
                 Some(slot) => format!("{name}.{slot}"),
                 None => stand_in::task(client, &name).await.map_or(name, |task| task.id),
@@ -92,8 +100,9 @@ pub async fn run(client: &Client, args: ComposeArgs, context: &mut Context<'_>) 
             };
             exec::exec(client, args, context).await
         }
-        ComposeCommand::Run { no_deps, line, .. } => {
-            run_once(client, project, no_deps, &line, context).await
+        ComposeCommand::Run { no_deps, mut line, .. } => {
+            line.fill_variables(source);
+            run_once(client, source, no_deps, &line, context).await
         }
     }
 }
@@ -101,15 +110,15 @@ pub async fn run(client: &Client, args: ComposeArgs, context: &mut Context<'_>) 
 /// Runs a one-off command. A service that is missing is first deployed without replicas.
 async fn run_once(
     client: &Client,
-    project: &ProjectFlags,
+    source: &Source,
     no_deps: bool,
     line: &CommandLine,
     context: &mut Context<'_>,
 ) -> Result {
     let ((key, args), tty) = (line.split(), line.has_terminal(context));
-    let service = compose_name(&project::name(project)?, &key);
+    let service = compose_name(&source.name()?, &key);
     // A service without replicas takes the present file; the others must not be released by the way.
-    let mut running = deployed(client, project, &[]).await?;
+    let mut running = deployed(client, source, &[]).await?;
     running.retain(|it| it.name != service || replicas(it) != Some(0));
     let running = Vec::from_iter(running.into_iter().map(|it| it.name));
     if !running.contains(&service) {
@@ -129,7 +138,7 @@ async fn run_once(
             docker_config,
             warnings: Default::default(),
         };
-        Box::pin(up::run(client, project, &up, &running, aside)).await?;
+        Box::pin(up::run(client, source, &up, &running, aside)).await?;
     }
     let request = v1::RunCommandRequest { service, args, tty, stdin: true, ..Default::default() };
     one_off::run(client, request, &line.flags, context).await
@@ -142,7 +151,7 @@ pub fn config(
     context: &mut Context<'_>,
 ) -> Result {
     let project = with_warnings(context, |warnings| {
-        let project = project::load(flags, &[], warnings)?;
+        let project = Source::new(flags.clone()).load(&[], warnings)?;
         project.convert(Purpose::Check, warnings).map(|_| project)
     })?;
     match (quiet, only_names) {
@@ -157,10 +166,10 @@ pub fn config(
 /// Returns the services with these keys, or without keys all of the project.
 async fn deployed(
     client: &Client,
-    flags: &ProjectFlags,
+    source: &Source,
     keys: &[String],
 ) -> Result<Vec<v1::ServiceSpec>> {
-    let project = project::name(flags)?;
+    let project = source.name()?;
     let all = services_of(client, "compose", &project).await?.into_iter().filter_map(|it| it.spec);
     let all = Vec::from_iter(all.filter(|it| it.container.iter().all(|it| it.one_off.is_empty())));
     let find = |key: &String| {
@@ -173,7 +182,42 @@ async fn deployed(
     if keys.is_empty() { Ok(all) } else { keys.iter().map(find).collect() }
 }
 
+/// Like [`deployed`], but without keys it returns those of the files and active profiles.
+async fn selected(
+    client: &Client,
+    source: &Source,
+    keys: &[String],
+    context: &mut Context<'_>,
+) -> Result<Vec<v1::ServiceSpec>> {
+    let mut services = deployed(client, source, keys).await?;
+    if keys.is_empty() {
+        let selection = Selection::of(source, context)?;
+        services.retain(|spec| selection.has(&spec.name));
+    }
+    Ok(services)
+}
+
+/// Returns the error for a key that the files lack.
+fn no_such_service(what: &str, key: &str) -> CliError {
+    CliError::refused(what, format!("no such service: {key}"))
+        .or_hint("weft compose config --services")
+}
+
 impl CommandLine {
+    /// Gives each `--env NAME` that the environment lacks its value from the project.
+    fn fill_variables(&mut self, source: &Source) {
+        if self.flags.env.iter().all(|entry| entry.contains('=')) {
+            return;
+        }
+        // A project whose name is given needs no files.
+        let Ok(project) = source.load(&[], &mut Vec::new()) else { return };
+        for entry in &mut self.flags.env {
+            if let Some(value) = project.file.variables.get(entry) {
+                *entry = format!("{entry}={value}");
+            }
+        }
+    }
+
     /// Returns the key of the service, and the command.
     fn split(&self) -> (String, Vec<String>) {
         let mut words = self.words.iter().cloned();

@@ -106,7 +106,15 @@ fn asked(outcome: &Outcome, stack: &Stack, name: &str, before: Wanted) -> Option
         };
     }
     match outcome.words()[..] {
-        ["stack", "rm", .., "shop"] | ["compose", "down"] if is_in_stack => Some(Wanted::Absent),
+        ["stack", "rm", .., "shop"] if is_in_stack => Some(Wanted::Absent),
+        ["compose", "down", ..] if is_in_stack && (!outcome.is_alone || !stack.is_valid()) => {
+            Some(Wanted::Unknown)
+        }
+        ["compose", "down", "--remove-orphans"] if is_in_stack => Some(Wanted::Absent),
+        ["compose", "down"] => stack.replicas().contains_key(name).then_some(Wanted::Absent),
+        ["compose", "down", key] => {
+            (name.strip_prefix("shop_") == Some(key)).then_some(Wanted::Absent)
+        }
         ["stack", "rollback", ..] if is_in_stack => Some(rolled_back),
         ["compose", "run", .., key] if name.strip_prefix("shop_") == Some(key) => match before {
             _ if !outcome.is_alone => Some(Wanted::Unknown),

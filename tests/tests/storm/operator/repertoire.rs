@@ -89,7 +89,10 @@ const STACKS: Lines = &[
     (2, "edit release $part {stop|start}-first; $deploy"),
     (1, "weft stack rm {--detach||} shop; $deploy"),
     (1, "weft stack deploy $wait -c stack.yml shop"),
-    (1, "{$compose down|edit release $part stop-first}; $compose up --remove-orphans $wait"),
+    (
+        1,
+        "{$compose down {|web|--remove-orphans}|edit release $part stop-first}; $compose up --remove-orphans $wait",
+    ),
     (1, "$compose {restart|exec $wait web true|run --entrypoint true web}"),
     (
         2,

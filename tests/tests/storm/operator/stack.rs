@@ -105,6 +105,10 @@ impl Stack {
         self.parts.iter().filter_map(replicas).collect()
     }
 
+    pub fn is_valid(&self) -> bool {
+        self.restrictions != Restrictions::EmptyAllow
+    }
+
     /// Returns a part with the settings that depend on the rest of the file.
     fn complete(&self, part: &str) -> Value {
         let mut service = self.parts[part].clone();

@@ -21,6 +21,8 @@ use crate::{
 
 /// Label of a volume that has no name in the file.
 pub(super) const UNNAMED: &str = "weft.compose.unnamed";
+/// End of the name of a volume that each replica has for itself.
+pub(super) const SLOT: &str = ".{{.Task.Slot}}";
 /// Label of a service with the node that stands for the host of Compose.
 const HOST: &str = "weft.compose.host";
 const ON_EVERY_HOST: [&str; 4] =
@@ -91,8 +93,7 @@ pub(super) fn name_volumes(
     }
     for mount in mounts.iter_mut().filter(|it| it.r#type == "volume" && it.source.is_empty()) {
         let name = derived_name(&spec.name, &clean(&mount.target).to_string_lossy());
-        mount.source =
-            if count.is_some() { format!("{name}.{{{{.Task.Slot}}}}") } else { name.clone() };
+        mount.source = if count.is_some() { format!("{name}{SLOT}") } else { name.clone() };
         mount.volume_labels.extend([
             (UNNAMED.into(), true.to_string()),
             (stack::NAMESPACE.into(), project.into()),

@@ -1,74 +1,116 @@
 //! `weft compose down`.
 
-use std::time::{Duration, Instant};
+mod plan;
+mod volumes;
 
-use weft_client::{Client, call, pages, request_id};
-use weft_model::stack;
-use weft_operations::volumes::cluster;
-use weft_proto::v1;
+use std::collections::BTreeSet;
 
-use super::{defaults::UNNAMED, mounts::DIRECTORY, project};
+use weft_client::Client;
+use weft_docker_types::values;
+
+use self::plan::{Member, Plan};
+use super::{no_such_service, project::Source, selection::Selection};
 use crate::{
-    args::{compose::ProjectFlags, stack::StackRmArgs},
-    commands::{Context, notices::print_notices, stack::remove},
-    error::{CliError, Result},
+    args::{compose::DownArgs, stack::StackRmArgs},
+    commands::{
+        Context,
+        notices::{self, warn},
+        stack::{remove, services_of},
+        unnamed_volumes,
+    },
+    error::Result,
+    stack_file::compose_name,
 };
 
 const WHAT: &str = "compose down";
-/// Time for the nodes to remove the containers of ended tasks, which keep their volumes in use.
-const FREE_WITHIN: Duration = Duration::from_secs(15);
-const POLL: Duration = Duration::from_millis(200);
 
 pub(super) async fn run(
     client: &Client,
-    flags: &ProjectFlags,
-    volumes: bool,
+    source: &Source,
+    args: &DownArgs,
     context: &mut Context<'_>,
 ) -> Result {
-    // A volume keeps the project's label when the files later declare it external.
-    let (project, declared) = if volumes {
-        let loaded = project::load(flags, &[], &mut Vec::new())?;
-        let own = loaded.file.root.entries_of("volumes").filter(|it| !it.1.flag("external"));
-        let names = own.map(|(key, it)| {
-            it.get("name")
-                .map_or_else(|| format!("{}_{key}", loaded.name), |it| it.text().to_owned())
-        });
-        (loaded.name.clone(), names.collect())
-    } else {
-        (project::name(flags)?, Vec::new())
-    };
-    remove::stacks(client, &StackRmArgs { stacks: vec![project.clone()], detach: false }, context)
-        .await?;
-    if !volumes {
-        return Ok(());
-    }
-    let nodes: Vec<v1::Node> = pages!(client, WHAT, nodes, v1::ListNodesRequest::default())?;
-    let (mut all, unanswered) = cluster::of_nodes(client, nodes, Vec::new(), false).await;
-    // Compose deletes no directory that was mounted.
-    all.retain(|it| {
-        stack::name(&it.volume.labels) == Some(&project)
-            && !it.volume.labels.contains_key(DIRECTORY)
-            && (declared.contains(&it.volume.name) || it.volume.labels.contains_key(UNNAMED))
-    });
-    let (since, mut failed) = (Instant::now(), None);
-    for cluster::Listed { volume, node, .. } in all {
-        let (client, name) = (&client.on_node(&node), volume.name);
-        let result = loop {
-            let request = v1::RemoveVolumeRequest {
-                name: name.clone(),
-                force: false,
-                request_id: request_id(),
-            };
-            match call!(client, WHAT, volumes.remove(request)) {
-                Err(_) if since.elapsed() < FREE_WITHIN => tokio::time::sleep(POLL).await,
-                result => break result,
-            }
-        };
-        match result {
-            Ok(_) => context.line(&format!("Removing volume {name} on {node}"))?,
-            Err(error) => context.go_on(&mut failed, error),
+    // Only the files tell whether a volume with the project's label has since become external.
+    let files = args.volumes.then(|| source.load(&args.services, &mut Vec::new())).transpose()?;
+    let selection = Selection::of(source, context)?;
+    let project = source.name()?;
+    let mut named = BTreeSet::new();
+    for key in &args.services {
+        let name = compose_name(&project, key);
+        if selection.is_orphan(&name) {
+            return Err(no_such_service(WHAT, key));
         }
+        named.insert(name);
     }
-    print_notices(&unanswered, context)?;
-    failed.or((!unanswered.is_empty()).then_some(CliError::Reported)).map_or(Ok(()), Err)
+    let members =
+        Vec::from_iter(services_of(client, WHAT, &project).await?.into_iter().map(Member::from));
+    for name in named.iter().filter(|name| members.iter().all(|member| member.spec.name != **name))
+    {
+        warn(&format!("{name} is not deployed"), context)?;
+    }
+    let plan = Plan::new(
+        members,
+        &selection,
+        &named,
+        args.remove_orphans || always_removes_orphans(source),
+    );
+    for member in plan.staying.iter().filter(|member| named.is_empty() && member.parent().is_none())
+    {
+        let why = match selection.is_inactive(&member.spec.name) {
+            true => "its profile is not active; see --profile",
+            false => "the files lack it; see --remove-orphans",
+        };
+        warn(&format!("{} stays, because {why}", member.spec.name), context)?;
+    }
+    if args.volumes {
+        // The managers report that the volumes stay, which is not yet known.
+        notices::hold(context);
+    }
+    carry_out(client, &project, &plan, context).await?;
+    match files {
+        Some(project) => {
+            let choice = volumes::Choice {
+                project: &project,
+                selection: &selection,
+                named: &named,
+                plan: &plan,
+            };
+            volumes::delete(client, &choice, context).await
+        }
+        None => Ok(()),
+    }
+}
+
+fn always_removes_orphans(source: &Source) -> bool {
+    source.load(&[], &mut Vec::new()).is_ok_and(|project| {
+        let value = project.file.variables.get("COMPOSE_REMOVE_ORPHANS");
+        value.is_some_and(|text| values::boolean(text) == Ok(true))
+    })
+}
+
+async fn carry_out(
+    client: &Client,
+    project: &str,
+    plan: &Plan,
+    context: &mut Context<'_>,
+) -> Result {
+    for (position, step) in plan.steps.iter().enumerate() {
+        if plan.ends_project && position + 1 == plan.steps.len() {
+            // The last services go with the stack.
+            break;
+        }
+        let ids = Vec::from_iter(step.iter().map(|member| member.id.clone()));
+        unnamed_volumes::of_services(client, ids.clone(), context).await?;
+        remove::finish(client, project, ids, context).await?;
+    }
+    if plan.ends_project {
+        let args = StackRmArgs { stacks: vec![project.to_owned()], detach: false };
+        return remove::stacks(client, &args, context).await;
+    }
+    // The managers keep those that others use. To them, an empty list means the whole stack.
+    let used = Vec::from_iter(plan.removed().flat_map(Member::used_objects));
+    if !used.is_empty() {
+        remove::finish(client, project, used, context).await?;
+    }
+    Ok(())
 }

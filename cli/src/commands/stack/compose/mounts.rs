@@ -19,6 +19,8 @@ use super::{archive, project::Project};
 pub(super) const DIRECTORY: &str = "weft.compose.directory";
 /// Compressed size of all files. A deployment is one entry of the log, of at most 1 MiB.
 const SENT_MAX: usize = 900 << 10;
+/// Length at which a derived name is cut, before its hash.
+const STEM_MAX: usize = 55;
 const WAY_OUT: &str = "COPY the files into the image and remove the mount; for data that the service \
                        writes, use the long form with `x-weft-content: data`";
 const DATA_WORDS: [&str; 14] = [
@@ -39,6 +41,13 @@ const DATA_WORDS: [&str; 14] = [
 ];
 const DATA_FILES: [&str; 5] = [".db", ".sqlite", ".sqlite3", ".rdb", "acme.json"];
 
+/// Names of the volumes of the cluster.
+pub(super) struct Volumes {
+    pub all: BTreeSet<String>,
+    /// Those that a service mounts read-only.
+    pub read: BTreeSet<String>,
+}
+
 /// A mount of a path in the project.
 struct Use<'a> {
     /// Position of its service.
@@ -56,10 +65,10 @@ impl Use<'_> {
     }
 }
 
-/// Returns a line for each path that says what it has become. `volumes` are those of the cluster.
+/// Returns a line for each path that says what it has become.
 pub(super) fn replace(
     project: &Project,
-    volumes: &BTreeSet<String>,
+    volumes: &Volumes,
     request: &mut v1::DeployStackRequest,
     warnings: &mut Vec<Diagnostic>,
 ) -> Result<Vec<String>> {
@@ -68,7 +77,13 @@ pub(super) fn replace(
     for (&path, uses) in &all {
         let (shown, first) = (relative(path, &project.directory), uses[0].node);
         let name = derived_name(&project.name, &shown);
-        if !is_data(path, uses, volumes.contains(&name))? {
+        let has_volume = volumes.all.contains(&name);
+        let is_written_elsewhere = match has_inactive_writer(project, path) {
+            // Readers that get files today must not get an empty volume instead.
+            true => is_empty(path) || volumes.read.contains(&name),
+            false => is_empty(path) && has_volume,
+        };
+        if !is_data(path, uses, has_volume, is_written_elsewhere)? {
             continue;
         }
         let is_apart = |outer: &&&Path| {
@@ -169,6 +184,15 @@ fn uses<'a>(
     all
 }
 
+fn has_inactive_writer(project: &Project, path: &Path) -> bool {
+    let mut mounts = project.file.inactive.values().flat_map(|service| service.items_of("volumes"));
+    mounts.any(|mount| {
+        matches!(mount.text_of(CONTENT), "auto" | "data")
+            && Path::new(mount.text_of("source")) == path
+            && !mount.flag("read_only")
+    })
+}
+
 /// Returns the container of a use, without its bind mount.
 fn unmounted<'a>(
     request: &'a mut v1::DeployStackRequest,
@@ -180,7 +204,12 @@ fn unmounted<'a>(
 }
 
 /// Neither mistake loses data: files are read-only, and a volume is never written by a deployment.
-fn is_data(path: &Path, uses: &[Use<'_>], has_volume: bool) -> Result<bool> {
+fn is_data(
+    path: &Path,
+    uses: &[Use<'_>],
+    has_volume: bool,
+    is_written_elsewhere: bool,
+) -> Result<bool> {
     let told = uses.iter().map(|it| it.node.text_of(CONTENT)).find(|it| *it != "auto");
     let (writer, name) = (
         uses.iter().find(|it| it.writes()),
@@ -213,7 +242,7 @@ fn is_data(path: &Path, uses: &[Use<'_>], has_volume: bool) -> Result<bool> {
     };
     Ok(match (told, writer) {
         (Some(told), _) => told == "data",
-        (None, None) => !path.exists(),
+        (None, None) => !path.exists() || is_written_elsewhere,
         (None, Some(_)) => {
             has_volume || is_empty(path) || uses.iter().filter(|it| it.writes()).any(is_for_data)
         }
@@ -280,12 +309,25 @@ pub(super) fn derived_name(owner: &str, path: &str) -> String {
     );
     let hash = Sha256::digest(format!("{owner} {path}"));
     format!(
-        "{:.55}-{:02x}{:02x}{:02x}",
+        "{:.STEM_MAX$}-{:02x}{:02x}{:02x}",
         format!("{owner}_{}", words.join("-")),
         hash[0],
         hash[1],
         hash[2]
     )
+}
+
+/// Returns the owner in a derived name, which may end in a slot. A name that was cut proves nothing.
+pub(super) fn owner_of(name: &str) -> Option<&str> {
+    let (stem, _hash) = name.rsplit_once('-')?;
+    let (owner, _path) = stem.rsplit_once('_')?;
+    (stem.len() < STEM_MAX).then_some(owner)
+}
+
+/// Returns the derived names of all paths that a project mounts.
+pub(super) fn names(project: &Project) -> BTreeSet<String> {
+    let paths = uses(project, &mut Vec::new()).into_keys();
+    paths.map(|path| derived_name(&project.name, &relative(path, &project.directory))).collect()
 }
 
 pub(super) fn volume(project: &str, source: String, target: &str) -> v1::Mount {
@@ -297,4 +339,15 @@ pub(super) fn volume(project: &str, source: String, target: &str) -> v1::Mount {
         volume_labels,
         ..Default::default()
     }
+}
+
+#[test]
+fn derived_name_has_its_owner_unless_it_was_cut() {
+    for owner in ["shop_db", "shop_db_backup", "my-shop_db-1"] {
+        let name = derived_name(owner, "/var/lib/my_data");
+        assert_eq!(owner_of(&name), Some(owner));
+        assert_eq!(owner_of(&format!("{name}.12")), Some(owner));
+    }
+    let long = format!("shop_db_{}", "x".repeat(STEM_MAX));
+    assert_eq!(owner_of(&derived_name(&long, "/data")), None);
 }

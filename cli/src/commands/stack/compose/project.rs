@@ -1,9 +1,9 @@
 //! Finds the files and the name of a project as Compose does.
 
 use std::{
-    cell::OnceCell,
-    collections::BTreeMap,
-    path::{Path, PathBuf},
+    collections::{BTreeMap, BTreeSet},
+    path::{Component, Path, PathBuf},
+    sync::OnceLock,
 };
 
 use weft_compose::{Diagnostic, Options, load_compose, variables};
@@ -15,7 +15,7 @@ use crate::{
     },
     commands::stack::files::with_options,
     error::{CliError, Result},
-    stack_file::{Converter, Deployment, Purpose},
+    stack_file::{Converter, Deployment, Purpose, compose_name},
 };
 
 const FILES: [&str; 4] =
@@ -46,88 +46,164 @@ impl Project {
         Converter { project, stack, purpose, deployment: &mut all, warnings }.convert()?;
         Ok(all)
     }
-}
 
-/// Returns the name of the project, and reads the files only if that is not given.
-pub(super) fn name(flags: &ProjectFlags) -> Result<String> {
-    match flags.project_name.clone().or(std::env::var(NAME).ok()).filter(|it| !it.is_empty()) {
-        Some(name) => Ok(name),
-        None => Ok(load(flags, &[], &mut Vec::new())?.name),
+    /// Returns the names in the cluster of the services whose profiles are active.
+    pub(super) fn active(&self) -> BTreeSet<String> {
+        self.file
+            .root
+            .entries_of("services")
+            .map(|(key, _)| compose_name(&self.name, key))
+            .collect()
+    }
+
+    pub(super) fn inactive(&self) -> BTreeSet<String> {
+        self.file.inactive.keys().map(|key| compose_name(&self.name, key)).collect()
+    }
+
+    /// Returns the names of the declared volumes that are not external, by their keys.
+    pub(super) fn own_volumes(&self) -> BTreeMap<&str, String> {
+        let own =
+            self.file.root.entries_of("volumes").filter(|(_, volume)| !volume.flag("external"));
+        own.map(|(key, volume)| match volume.text_of("name") {
+            "" => (key, format!("{}_{key}", self.name)),
+            name => (key, name.to_owned()),
+        })
+        .collect()
     }
 }
 
-/// Reads a project, with the profiles of the `named` services.
-pub(super) fn load(
-    flags: &ProjectFlags,
-    named: &[String],
-    warnings: &mut Vec<Diagnostic>,
-) -> Result<Project> {
-    let given = StackFiles {
-        compose_file: Vec::new(),
-        env_file: flags.env_file.clone(),
-        profile: flags.profile.clone(),
-    };
-    with_options(&given, |options| {
-        let start = flags.project_directory.as_deref().unwrap_or(Path::new(""));
-        let files = match &flags.file[..] {
-            [] => find(options, start)?,
-            given => given.to_vec(),
-        };
-        let directory =
-            flags.project_directory.as_deref().or(files.first().and_then(|it| it.parent()));
-        let directory = options.current_dir.join(directory.unwrap_or(start));
-        let directory =
-            directory.canonicalize().map_err(|error| CliError::io(directory.display(), error))?;
-        // The files are read again if they have a name, which is also a variable.
-        let input = OnceCell::new();
-        let read = &|path: &Path| match (path == Path::new("-"), input.get()) {
-            (true, Some(text)) => Ok(String::clone(text)),
-            (true, None) => (options.read)(path).map(|text| input.get_or_init(|| text).clone()),
-            (false, _) => (options.read)(path),
-        };
-        let mut load = |name: &str| {
-            let environment = &BTreeMap::from_iter(
-                options.environment.clone().into_iter().chain([(NAME.into(), name.into())]),
-            );
-            warnings.clear();
-            load_compose(
-                &Options { files: &files, environment, read, ..*options },
-                &directory,
-                named,
-                warnings,
-            )
-        };
-        let chosen = flags
-            .project_name
-            .clone()
-            .or(variables(options, &directory)?.remove(NAME))
-            .filter(|it| !it.is_empty());
-        let mut name = chosen.clone().unwrap_or_else(|| {
-            normal(&directory.file_name().unwrap_or_default().to_string_lossy())
-        });
-        let mut file = load(&name)?;
-        if chosen.is_none() && !file.root.text_of("name").is_empty() {
-            name = normal(file.root.text_of("name"));
-            file = load(&name)?;
+/// The files and the name that a command line refers to.
+pub(super) struct Source {
+    pub flags: ProjectFlags,
+    /// Whether the target of a symbolic link names the project, as in 0.4.0.
+    pub follows_links: bool,
+    /// The file `-`, which can be read only once.
+    input: OnceLock<String>,
+}
+
+impl Source {
+    pub(super) fn new(flags: ProjectFlags) -> Self {
+        Self { flags, follows_links: false, input: OnceLock::new() }
+    }
+
+    /// Returns the name that is known without the files.
+    pub(super) fn given_name(&self) -> Option<String> {
+        self.flags.project_name.clone().or(std::env::var(NAME).ok()).filter(|name| !name.is_empty())
+    }
+
+    /// Returns the name of the project, and reads the files only if that is not given.
+    pub(super) fn name(&self) -> Result<String> {
+        match self.given_name() {
+            Some(name) => Ok(name),
+            None => Ok(self.load(&[], &mut Vec::new())?.name),
         }
-        stack_name(&name).map_err(|why| {
-            CliError::refused(format!("project name {name:?}"), why)
-                .or_hint("choose one with -p NAME")
-        })?;
-        file.set_name(&name);
-        Ok(Project { name, directory, file })
-    })
+    }
+
+    /// Reads the project, with the profiles of the `named` services.
+    pub(super) fn load(&self, named: &[String], warnings: &mut Vec<Diagnostic>) -> Result<Project> {
+        let Self { flags, input, .. } = self;
+        let given = StackFiles {
+            compose_file: Vec::new(),
+            env_file: flags.env_file.clone(),
+            profile: flags.profile.clone(),
+        };
+        with_options(&given, |options| {
+            let start = flags.project_directory.as_deref().unwrap_or(Path::new(""));
+            let listed = match &flags.file[..] {
+                [] => listed_in_variable(options, start)?,
+                given => given.to_vec(),
+            };
+            let typed = flags
+                .project_directory
+                .as_deref()
+                .or(listed.first().and_then(|file| file.parent()))
+                .unwrap_or(start);
+            let files = if listed.is_empty() { find(options, start)? } else { listed.clone() };
+            let directory =
+                flags.project_directory.as_deref().or(files.first().and_then(|it| it.parent()));
+            let directory = options.current_dir.join(directory.unwrap_or(start));
+            let directory = directory
+                .canonicalize()
+                .map_err(|error| CliError::io(directory.display(), error))?;
+            // The files are read again if they have a name, which is also a variable.
+            let read = &|path: &Path| match (path == Path::new("-"), input.get()) {
+                (true, Some(text)) => Ok(String::clone(text)),
+                (true, None) => (options.read)(path).map(|text| input.get_or_init(|| text).clone()),
+                (false, _) => (options.read)(path),
+            };
+            let mut load = |name: &str| {
+                let environment = &BTreeMap::from_iter(
+                    options.environment.clone().into_iter().chain([(NAME.into(), name.into())]),
+                );
+                warnings.clear();
+                load_compose(
+                    &Options { files: &files, environment, read, ..*options },
+                    &directory,
+                    named,
+                    warnings,
+                )
+            };
+            let chosen = flags
+                .project_name
+                .clone()
+                .or(variables(options, &directory)?.remove(NAME))
+                .filter(|it| !it.is_empty());
+            let mut name = chosen.clone().unwrap_or_else(|| {
+                let link = path_as_typed(&directory, typed, options.current_dir)
+                    .filter(|_| !self.follows_links);
+                normal(
+                    &link
+                        .as_ref()
+                        .unwrap_or(&directory)
+                        .file_name()
+                        .unwrap_or_default()
+                        .to_string_lossy(),
+                )
+            });
+            let mut file = load(&name)?;
+            if chosen.is_none() && !file.root.text_of("name").is_empty() {
+                name = normal(file.root.text_of("name"));
+                file = load(&name)?;
+            }
+            stack_name(&name).map_err(|why| {
+                CliError::refused(format!("project name {name:?}"), why)
+                    .or_hint("choose one with -p NAME")
+            })?;
+            file.set_name(&name);
+            Ok(Project { name, directory, file })
+        })
+    }
+}
+
+/// Returns the path by which the user has reached `directory`, which is `typed` or lies above it.
+fn path_as_typed(directory: &Path, typed: &Path, current: &Path) -> Option<PathBuf> {
+    let leads_to =
+        |path: &Path, target: &Path| path.canonicalize().is_ok_and(|real| real == target);
+    let of_shell = std::env::var_os("PWD")
+        .map(PathBuf::from)
+        .filter(|path| path.is_absolute() && leads_to(path, current));
+    let mut path = PathBuf::new();
+    for part in of_shell.as_deref().unwrap_or(current).join(typed).components() {
+        match part {
+            Component::ParentDir => drop(path.pop()),
+            other => path.push(other),
+        }
+    }
+    path.ancestors().find(|path| leads_to(path, directory)).map(Path::to_owned)
+}
+
+fn listed_in_variable(options: &Options<'_>, start: &Path) -> Result<Vec<PathBuf>> {
+    let variables = variables(options, start)?;
+    let value = |name| variables.get(name).map(String::as_str).filter(|it| !it.is_empty());
+    let separator = value("COMPOSE_PATH_SEPARATOR").unwrap_or(":");
+    Ok(value("COMPOSE_FILE")
+        .into_iter()
+        .flat_map(|list| list.split(separator))
+        .map(PathBuf::from)
+        .collect())
 }
 
 fn find(options: &Options<'_>, start: &Path) -> Result<Vec<PathBuf>> {
-    let variables = variables(options, start)?;
-    let value = |name| variables.get(name).map(String::as_str).filter(|it| !it.is_empty());
-    if let Some(list) = value("COMPOSE_FILE") {
-        return Ok(list
-            .split(value("COMPOSE_PATH_SEPARATOR").unwrap_or(":"))
-            .map(PathBuf::from)
-            .collect());
-    }
     let found = options.current_dir.join(start).ancestors().find_map(|directory| {
         let directory = directory.strip_prefix(options.current_dir).unwrap_or(directory);
         let first = |names: [&str; 4]| {

@@ -7,10 +7,10 @@ use weft_docker_types::{json::service::replicas, text::escape::one_line};
 use weft_model::stack;
 use weft_proto::v1;
 
-use super::{defaults, mounts, project};
+use super::{defaults, mounts, no_such_service, project::Source};
 use crate::{
     args::{
-        compose::{ProjectFlags, Pull, UpArgs},
+        compose::{Pull, UpArgs},
         rollout::WaitArgs,
         stack::{DeployFlags, ResolveImage},
     },
@@ -29,7 +29,7 @@ const WHAT: &str = "compose up";
 /// Deploys a project, except for the services that are to be left `alone`.
 pub(super) async fn run(
     client: &Client,
-    files: &ProjectFlags,
+    source: &Source,
     args: &UpArgs,
     alone: &[String],
     context: &mut Context<'_>,
@@ -38,19 +38,25 @@ pub(super) async fn run(
     let (flags, before) = (&flags(args), deploy::services(client, WHAT).await?);
     let present = Vec::from_iter(before.values().filter_map(|it| it.spec.as_ref()));
     let bindings = call!(client, WHAT, bindings.list(v1::ListBindingsRequest {}))?.bindings;
-    let mounted = present.iter().flat_map(|it| defaults::mounts_of(it)).map(|it| it.source.clone());
-    let volumes = BTreeSet::from_iter(bindings.into_iter().map(|it| it.name).chain(mounted));
+    let mounted = || present.iter().flat_map(|spec| defaults::mounts_of(spec));
+    let bound = bindings.into_iter().map(|binding| binding.name);
+    let volumes = mounts::Volumes {
+        all: bound.chain(mounted().map(|mount| mount.source.clone())).collect(),
+        read: mounted().filter(|mount| mount.read_only).map(|mount| mount.source.clone()).collect(),
+    };
     let (name, mut deployment, mut plan) = with_warnings(context, |warnings| {
-        let project = project::load(files, &args.services, warnings)?;
+        let project = source.load(&args.services, warnings)?;
         let mut deployment = project
             .convert(if args.no_build { Purpose::Deploy } else { Purpose::Build }, warnings)?;
         let plan = mounts::replace(&project, &volumes, &mut deployment.request, warnings)?;
+        deployment.request.left_out =
+            project.active().into_iter().chain(project.inactive()).collect();
         Ok((project.name, deployment, plan))
     })?;
     let present =
         Vec::from_iter(present.into_iter().filter(|it| stack::name(&it.labels) == Some(&name)));
     if args.remove_orphans {
-        check_no_profile_is_lost(files, &deployment, &present)?;
+        check_no_profile_is_lost(&deployment, &present)?;
         deployment.request.prune.clone_from(&name);
     } else if args.services.is_empty() {
         let orphans = present
@@ -69,9 +75,6 @@ pub(super) async fn run(
         }
     }
     let serving = defaults::Serving::of(&deployment.request.services);
-    // A profile that is not active may lack its variables.
-    let active = deployment.request.services.iter().map(|spec| spec.name.clone());
-    deployment.request.left_out = of_all_profiles(files).unwrap_or_else(|_| active.collect());
     select(&name, args, alone, &mut deployment)?;
     build::build(client, args.builder, flags, &mut deployment, context).await?;
     deploy::pin_images(client, &mut deployment, &before, flags, context).await?;
@@ -111,25 +114,9 @@ fn flags(args: &UpArgs) -> DeployFlags {
     }
 }
 
-/// Returns the names of all services in the files.
-fn of_all_profiles(files: &ProjectFlags) -> Result<Vec<String>> {
-    let files = ProjectFlags { profile: vec!["*".to_owned()], ..files.clone() };
-    let whole = project::load(&files, &[], &mut Vec::new())?;
-    Ok(whole
-        .file
-        .root
-        .entries_of("services")
-        .map(|(key, _)| compose_name(&whole.name, key))
-        .collect())
-}
-
 /// To Compose, a service of a profile that is not active is no orphan.
-fn check_no_profile_is_lost(
-    files: &ProjectFlags,
-    deployment: &Deployment,
-    present: &[&v1::ServiceSpec],
-) -> Result {
-    let lost = of_all_profiles(files)?.into_iter().find(|name| {
+fn check_no_profile_is_lost(deployment: &Deployment, present: &[&v1::ServiceSpec]) -> Result {
+    let lost = deployment.request.left_out.iter().find(|&name| {
         present.iter().any(|it| it.name == *name && replicas(it) != Some(0))
             && deployment.request.services.iter().all(|it| it.name != *name)
     });
@@ -144,10 +131,7 @@ fn check_no_profile_is_lost(
 fn select(project: &str, args: &UpArgs, alone: &[String], deployment: &mut Deployment) -> Result {
     let v1::DeployStackRequest { services, secrets, .. } = &mut deployment.request;
     let position = |all: &[v1::ServiceSpec], key: &str| {
-        let missing = || {
-            CliError::refused(WHAT, format!("no such service: {key}"))
-                .or_hint("weft compose config --services")
-        };
+        let missing = || no_such_service(WHAT, key);
         all.iter().position(|it| it.name == compose_name(project, key)).ok_or_else(missing)
     };
     if services.is_empty() {
