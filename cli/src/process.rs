@@ -126,6 +126,9 @@ async fn execute(
         }) => {
             commands::stack::compose::config(&project, quiet, services, context)?;
         }
+        Command::Compose(ComposeArgs { command: ComposeCommand::Version(args), .. }) => {
+            commands::stack::compose::info::version(&args, context)?;
+        }
         Command::Import(ImportCommand::Swarm(args)) if args.only_prints() => {
             commands::import::print(&args, context).await?;
         }

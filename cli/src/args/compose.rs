@@ -95,6 +95,18 @@ pub enum ComposeCommand {
         #[arg(value_name = "SERVICE")]
         services: Vec<String>,
     },
+    /// Copy files from the first task of a service, or to all of its tasks
+    Cp(ComposeCpArgs),
+    /// List the projects and stacks that have running tasks
+    Ls {
+        /// Also list those without running tasks
+        #[arg(short, long)]
+        all: bool,
+        #[command(flatten)]
+        list: ListArgs,
+    },
+    /// Show the version of this program
+    Version(VersionArgs),
     /// Check and merge the files, and print the result
     Config {
         /// Only check the files
@@ -174,6 +186,39 @@ pub struct DownArgs {
     /// Services to remove [default: those of the files and active profiles]
     #[arg(value_name = "SERVICE")]
     pub services: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct ComposeCpArgs {
+    /// Keep the owners of the files
+    #[arg(short, long)]
+    pub archive: bool,
+    /// Follow a symbolic link at the end of the source path
+    #[arg(short = 'L', long)]
+    pub follow_link: bool,
+    /// Slot of the task
+    #[arg(long, value_name = "N")]
+    pub index: Option<u32>,
+    /// SERVICE:PATH, a local path, or - for a tar archive on standard input
+    pub source: String,
+    /// SERVICE:PATH, a local path, or - for a tar archive on standard output
+    pub destination: String,
+}
+
+#[derive(Debug, Args)]
+pub struct VersionArgs {
+    /// Print only the number
+    #[arg(long)]
+    pub short: bool,
+    /// Format of the output
+    #[arg(short, long, value_enum, default_value = "pretty")]
+    pub format: VersionFormat,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+pub enum VersionFormat {
+    Pretty,
+    Json,
 }
 
 fn scale(text: &str) -> Result<(String, u32), String> {

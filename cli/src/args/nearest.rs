@@ -8,7 +8,6 @@ const COMMANDS: &[(&str, &str, &str)] = &[
     ("compose", "build", "weft compose up builds; with --plan it changes nothing"),
     ("compose", "pull", "weft compose up --pull always"),
     ("compose", "start stop", "weft compose up and weft compose down, which keeps the volumes"),
-    ("compose", "ls", "weft stack ls"),
     ("", "bake build builder buildx import", BUILD),
     ("image", "build import", BUILD),
     ("", "manifest scout trust", "weft pull IMAGE, then weft image inspect IMAGE"),

@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// Stands for a tar archive on standard input or output.
-const STREAM: &str = "-";
+pub(super) const STREAM: &str = "-";
 const PART: usize = 64 << 10;
 const QUEUE: usize = 16;
 
@@ -52,7 +52,7 @@ pub async fn cp(client: &Client, args: &CpArgs, context: &mut Context<'_>) -> Re
 }
 
 /// Splits `CONTAINER:PATH`. A local name with a colon is written as `./a:b`.
-fn split(text: &str) -> (Option<&str>, &str) {
+pub(super) fn split(text: &str) -> (Option<&str>, &str) {
     match text.split_once(':') {
         Some((name, path)) if !name.contains('/') && !name.starts_with('.') => (Some(name), path),
         _ => (None, text),

@@ -55,8 +55,9 @@ impl IfClosed {
                 _ => Self::Finish,
             },
             Command::Service(ServiceCommand::Run(args)) if !args.command.is_empty() => Self::Linger,
-            Command::Compose(args) => match args.command {
+            Command::Compose(args) => match &args.command {
                 ComposeCommand::Logs { .. } => Self::Stop,
+                ComposeCommand::Cp(args) if args.destination == "-" => Self::Stop,
                 ComposeCommand::Exec { .. } | ComposeCommand::Run { .. } => Self::Linger,
                 _ => Self::Finish,
             },

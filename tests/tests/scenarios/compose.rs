@@ -118,3 +118,21 @@ networks:
     is_reached();
     sh(&lab, "weft cluster update --wireguard-port 51820").refused(1, &["a service publishes"]);
 }
+
+#[test]
+fn cp_reaches_every_replica_and_ls_counts_them() {
+    let lab = Lab::cluster("compose-cp", 1, 1);
+    let image = lab.image();
+    write(&lab, &format!("services: {{web: {{image: '{image}', command: sleep 1000, scale: 2}}}}"));
+    sh(&lab, "weft compose up; echo all >page; weft compose cp page web:/").ok();
+    assert_eq!(sh(&lab, "weft compose cp --index 2 web:/page - | tar -xO").ok(), "all");
+    sh(&lab, "echo second >page; tar -c page | weft compose cp --index 2 - web:/").ok();
+    assert_eq!(sh(&lab, "weft compose exec --index 2 web cat /page").ok(), "second");
+    assert_eq!(sh(&lab, "weft compose cp web:/page back; cat back").ok(), "all");
+    sh(&lab, "tar -c page | weft compose cp - web:/").refused(1, &["--index"]);
+    sh(&lab, "weft compose cp --index 3 page web:/").refused(1, &["no running task in slot 3"]);
+
+    let listed = sh(&lab, "cd /; weft compose ls --format json").ok();
+    assert_eq!(listed, r#"[{"Name":"myapp","Status":"running(2)"}]"#);
+    assert_eq!(sh(&lab, "cd /; weft compose version --short").ok(), env!("CARGO_PKG_VERSION"));
+}

@@ -1,9 +1,11 @@
 //! `weft compose ...`: a project of Compose as a stack of the same name.
 
 mod archive;
+mod cp;
 mod defaults;
 mod down;
 mod former_name;
+pub mod info;
 mod mounts;
 mod project;
 mod selection;
@@ -33,7 +35,9 @@ use crate::{
 
 pub async fn run(client: &Client, args: ComposeArgs, context: &mut Context<'_>) -> Result {
     let mut source = Source::new(args.project);
-    former_name::keep(client, &mut source, context).await?;
+    if !matches!(args.command, ComposeCommand::Ls { .. }) {
+        former_name::keep(client, &mut source, context).await?;
+    }
     let source = &source;
     match args.command {
         ComposeCommand::Config { quiet, services } => {
@@ -41,6 +45,9 @@ pub async fn run(client: &Client, args: ComposeArgs, context: &mut Context<'_>) 
         }
         ComposeCommand::Up(args) => Box::pin(up::run(client, source, &args, &[], context)).await,
         ComposeCommand::Down(args) => Box::pin(down::run(client, source, &args, context)).await,
+        ComposeCommand::Cp(args) => Box::pin(cp::run(client, source, &args, context)).await,
+        ComposeCommand::Ls { all, list } => info::ls(client, all, &list, context).await,
+        ComposeCommand::Version(args) => info::version(&args, context),
         ComposeCommand::Ps { all, list, services } => {
             let mut tasks = Vec::new();
             for spec in deployed(client, source, &services).await? {

@@ -93,7 +93,7 @@ const STACKS: Lines = &[
         1,
         "{$compose down {|web|--remove-orphans}|edit release $part stop-first}; $compose up --remove-orphans $wait",
     ),
-    (1, "$compose {restart|exec $wait web true|run --entrypoint true web}"),
+    (1, "$compose {restart|exec $wait web true|run --entrypoint true web|cp stack.yml web:/}"),
     (
         2,
         "edit {release $part stop-first|rename $part}; $deploy; weft stack rollback $wait shop {|--keep-restrictions|1}",
@@ -298,7 +298,7 @@ pub const EXCUSED: &[(&str, &str)] = &[
         "* ls, * inspect, * ps, * logs, * stats, * top, * events, * info, * diff, * export, * history, \
          * port, * save, * wait, completion, compose config, container attach, doctor, images, man, node links, \
          port-forward, stack config, stack services, system df, system dial-stdio, trace, ui, version, \
-         volume moves, capture, flows, policy learn, schema, audit, cluster credentials",
+         volume moves, capture, flows, policy learn, schema, audit, cluster credentials, compose version",
     ),
     ("it changes only files of the client", "context, login, logout"),
     ("the lab runs it at each start of a host", "daemon"),
