@@ -107,7 +107,7 @@ async fn carry_out(
         let args = StackRmArgs { stacks: vec![project.to_owned()], detach: false };
         return remove::stacks(client, &args, context).await;
     }
-    // The managers keep those that others use. To them, an empty list means the whole stack.
+    // The managers keep the objects that are in use. An empty list would remove the whole stack.
     let used = Vec::from_iter(plan.removed().flat_map(Member::used_objects));
     if !used.is_empty() {
         remove::finish(client, project, used, context).await?;

@@ -44,7 +44,7 @@ const DATA_FILES: [&str; 5] = [".db", ".sqlite", ".sqlite3", ".rdb", "acme.json"
 /// Names of the volumes of the cluster.
 pub(super) struct Volumes {
     pub all: BTreeSet<String>,
-    /// Those that a service mounts read-only.
+    /// The volumes that a deployed service mounts read-only.
     pub read: BTreeSet<String>,
 }
 

@@ -58,7 +58,7 @@ impl Plan {
         removes_orphans: bool,
     ) -> Self {
         let named = match selection {
-            // Compose does this only without files.
+            // Compose removes dependants only when it has no files.
             Selection::Whole => with_dependants(&members, named.clone()),
             Selection::Files { .. } => named.clone(),
         };
@@ -75,7 +75,7 @@ impl Plan {
         let (mut staying, mut going): (Vec<_>, Vec<_>) = members
             .into_iter()
             .partition(|member| kept.contains(member.parent().unwrap_or(&member.id)));
-        // `run` leaves such a service where Compose leaves nothing.
+        // `run` leaves a service without replicas where Compose leaves nothing.
         let is_idle_tool = |member: &Member| {
             replicas(&member.spec) == Some(0) && selection.is_inactive(&member.spec.name)
         };
