@@ -26,22 +26,20 @@ fn container(hand_over: mpsc::Sender<(UdpSocket, TcpListener)>, served: mpsc::Re
         socket
     };
     let query = message("web.", RecordType::A).to_vec().unwrap();
-    // The port of DNS servers, and the resolver's own port on another address.
-    let servers = [connect("127.0.0.1:53"), connect("127.0.0.1:40053")];
-    for socket in &servers {
-        socket.send(&query).unwrap();
-    }
-    let client = connect("127.0.0.1:0");
-    client.send(&query).unwrap();
+    let other_resolver = connect("127.0.0.1:53");
+    other_resolver.send(&query).unwrap();
     let mut buffer = [0; 512];
-    let length = client.recv(&mut buffer).unwrap();
-    let reply = Message::from_vec(&buffer[..length]).unwrap();
-    assert_eq!(reply.answers[0].data.ip_addr(), Some(ip("10.0.1.10")));
-    // Their queries were sent first, so their replies would already be here.
-    for socket in servers {
-        socket.set_nonblocking(true).unwrap();
-        assert!(socket.recv(&mut buffer).is_err(), "answered to {:?}", socket.local_addr());
+    // The kernel may give a client the port number that the resolver has on another address.
+    for from in ["127.0.0.1:0", "127.0.0.1:40053"] {
+        let client = connect(from);
+        client.send(&query).unwrap();
+        let length = client.recv(&mut buffer).unwrap();
+        let reply = Message::from_vec(&buffer[..length]).unwrap();
+        assert_eq!(reply.answers[0].data.ip_addr(), Some(ip("10.0.1.10")), "from {from}");
     }
+    // Its query was sent first, so its reply would already be here.
+    other_resolver.set_nonblocking(true).unwrap();
+    assert!(other_resolver.recv(&mut buffer).is_err(), "a query from port 53 was answered");
 }
 
 #[tokio::test]
