@@ -53,7 +53,7 @@ const SERVICE: Shape = Object(&[
     ("x-weft-named-ports", Short(short::assignments, &TEXTS)),
     ("x-weft-prefer-near", Text),
     ("x-weft-accept x-weft-egress", Explicit(&TEXTS)),
-    ("x-weft-audit", Boolean),
+    ("x-weft-audit x-weft-readiness", Boolean),
     ("x-weft-routes", List(&Short(short::route, &ROUTE))),
     ("healthcheck", HEALTHCHECK),
     ("logging", Object(&[("driver", Text), ("options", PAIRS)])),

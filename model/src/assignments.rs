@@ -354,9 +354,12 @@ pub struct EndpointItem {
     /// Whether the endpoint is a running task on an overlay, and its node has stopped sending heartbeats.
     #[serde(default, skip_serializing_if = "is_default")]
     pub silent: bool,
-    /// Whether the endpoint is a task whose container is started but not ready yet.
+    /// Whether the endpoint is a task whose container is started but not ready.
     #[serde(default, skip_serializing_if = "is_default")]
     pub starting: bool,
+    /// Whether the name of the service leads to this starting task while no other serves.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_fallback: bool,
     /// Whether the endpoint is a task that should run, of a service with named ports. Its names exist
     /// whatever its state.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -582,11 +585,15 @@ impl State {
             && (self.marks_silent_tasks() && !node.spec.may_drop_out() || node.is_stopped())
             && self.network(attachment.network).is_some_and(|network| network.vni.is_some())
             && matches!(attachment.holder, Holder::Task(task) if runs(task));
-        let starts = |id| {
-            self.task(id).is_some_and(|it| it.is_live() && it.status.state == TaskState::Starting)
-        };
+        let starts = |id| self.task(id).is_some_and(|task| task.awaits_readiness());
         let starting =
             node.in_touch() && matches!(attachment.holder, Holder::Task(task) if starts(task));
+        // In Compose, a name leads to its container whatever its health. The members of a cluster that
+        // have one service each need that to become healthy.
+        let is_fallback = starting
+            && service.and_then(|id| self.service(id)).is_some_and(|service| {
+                service.spec.in_project && service.spec.mode.replicas() == Some(1)
+            });
         Some(EndpointItem {
             network: attachment.network,
             addresses: attachment.addresses.clone(),
@@ -599,6 +606,7 @@ impl State {
             ports: Vec::new(),
             silent,
             starting,
+            is_fallback,
             expected: self.expected_task(attachment.holder).is_some(),
             site: service.and_then(|service| self.site(service, node)),
             other_subnets: Vec::new(),

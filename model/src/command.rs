@@ -159,6 +159,9 @@ pub struct TaskReport {
     /// See [`crate::Task::prepared`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub prepared: bool,
+    /// See [`crate::object::TaskStatus::unready`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub unready: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

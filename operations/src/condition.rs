@@ -9,7 +9,7 @@ use weft_docker_types::{
         SHORT_ID,
         schedule::{Runs, is_between_runs},
         service::is_job,
-        task::{is_wanted, reason, runs, state, state_of},
+        task::{is_unready, is_wanted, reason, runs, state, state_of},
     },
     protobuf::ProtoTimestamp,
     text::time::timestamp,
@@ -155,13 +155,18 @@ pub fn of(service: &v1::Service, tasks: &[&v1::Task], now: Timestamp) -> Option<
         let text = format!("{during}{}: {}", failure.count(), end_reason(failure.task));
         return found(Severity::Fault, text, look);
     }
+    // A job often has the image of a server, with its check.
+    if let Some(task) = tasks.iter().find(|task| is_unready(task) && !is_job(spec)) {
+        let text = format!("{during}{} is {}", task.name, reason(task));
+        return found(Severity::Fault, text, format!("weft logs {:.SHORT_ID$}", task.id));
+    }
     let scheduled = service.runs.as_ref().filter(|runs| runs.next_at.is_some());
     if scheduled.is_some_and(|runs| runs.last_state() == v1::JobRunState::Failed) {
         return found(Severity::Fault, "the last run did not complete".to_owned(), ps);
     }
     // A job may limit how many of its tasks run at once.
     let is_short = match is_job(spec) {
-        true if is_between_runs(service) => false,
+        true if is_between_runs(service) || tasks.iter().any(|task| is_unready(task)) => false,
         true => service.running_tasks == 0 && service.completed_tasks < service.desired_tasks,
         false => {
             service.running_tasks as usize + finished(service, tasks)

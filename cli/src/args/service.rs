@@ -91,6 +91,9 @@ pub struct Settings {
     /// label, while a task serves there; none turns this off
     #[arg(long, value_name = "node|LABEL", value_parser = values::prefer_near)]
     pub prefer_near: Option<String>,
+    /// Take the traffic from a task that fails its health check, and keep it running
+    #[arg(long)]
+    pub readiness: Option<bool>,
     #[command(flatten)]
     pub rules: super::traffic::RuleSettings,
     /// Container hostname

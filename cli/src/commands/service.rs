@@ -98,6 +98,9 @@ async fn create(client: &Client, args: &ServiceCreateArgs, context: &mut Context
     if spec.max_error_ratio.is_some() || spec.rules.is_some() {
         leader::check_release(client, &what, "0.4.0").await?;
     }
+    if spec.readiness == Some(true) {
+        leader::check_release(client, &what, "0.5.0").await?;
+    }
     let is_scheduled = spec.schedule.is_some();
     let request = v1::CreateServiceRequest { spec: Some(spec), request_id: request_id() };
     let answer = call!(client, &what, services.create(request))?;
@@ -361,6 +364,9 @@ async fn change(
             || request.spec.iter().any(|it| it.max_error_ratio.is_some() || it.rules.is_some())
         {
             leader::check_release(client, command, "0.4.0").await?;
+        }
+        if request.spec.iter().any(|spec| spec.readiness == Some(true)) {
+            leader::check_release(client, command, "0.5.0").await?;
         }
         let result = retry!(client, services.update(request)).await;
         match result {

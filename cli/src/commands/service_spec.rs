@@ -61,6 +61,8 @@ pub fn create(args: &ServiceCreateArgs, name: &str) -> Result<v1::ServiceSpec> {
         drain_timeout: None,
         prefer_near: String::new(),
         max_error_ratio: None,
+        readiness: None,
+        in_project: false,
         rules: None,
         restart: None,
         reservations: None,
@@ -182,6 +184,7 @@ fn settings(spec: &mut v1::ServiceSpec, given: &Settings) -> Result {
     if let Some(timeout) = given.drain_timeout {
         spec.drain_timeout = Some(duration(timeout));
     }
+    spec.readiness = given.readiness.or(spec.readiness);
     if let Some(near) = &given.prefer_near {
         spec.prefer_near.clone_from(near);
     }

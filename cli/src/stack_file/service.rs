@@ -16,6 +16,7 @@ impl Converter<'_> {
         let (image, labels) = ("image".to_owned(), self.labels(service));
         let mut spec = v1::ServiceSpec {
             name: self.name("services", key),
+            in_project: self.project.is_compose,
             container: Some(v1::ContainerSpec { image, labels, ..Default::default() }),
             ..Default::default()
         };
@@ -69,6 +70,7 @@ impl Converter<'_> {
             "restart" => spec.restart = Some(deploy::restart(node)?),
             "x-weft-drain-timeout" => spec.drain_timeout = Some(node.parse(duration)?),
             "x-weft-max-error-ratio" => spec.max_error_ratio = Some(node.parse(super::number)?),
+            "x-weft-readiness" => spec.readiness = Some(node.is_true()),
             "x-weft-max-concurrent" => deploy::max_concurrent(spec, node)?,
             "x-weft-schedule" => spec.schedule.get_or_insert_default().cron = node.text().into(),
             // It may come before the schedule.

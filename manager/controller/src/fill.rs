@@ -144,6 +144,10 @@ fn duplicates<'a>(draft: &mut Draft, tasks: &[&'a Arc<Task>]) -> Vec<&'a Arc<Tas
     let state = draft.state();
     let Some(kept) = best(state, tasks) else { return Vec::new() };
     let is_surplus = |task: &Task| match has_started(task) {
+        // Two tasks with one identity may keep each other from becoming ready.
+        true if task.status.unready && kept.status.unready => {
+            is_in_touch(state, kept) && !kept.unconfirmed
+        }
         // The report of a node that has just returned decides which of the two is kept.
         true => serves(state, kept) && !(task.unconfirmed && is_in_touch(state, task)),
         false => task.held || task.node.is_none() || !kept.unconfirmed,

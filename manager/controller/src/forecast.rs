@@ -193,6 +193,7 @@ pub(crate) fn assume_ended(draft: &mut Draft, task: &Task) {
         released: true,
         unhealthy: false,
         prepared: false,
+        unready: false,
     };
     draft.decide(Command::Report { node, reports: vec![report] });
 }

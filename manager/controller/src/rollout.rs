@@ -105,7 +105,8 @@ impl<'a> Rollout<'a> {
     /// Returns a failed task if more slots have failed than the settings allow.
     pub(crate) fn fatal_failure(&self) -> Option<&'a Task> {
         let is_tolerated = self.config.tolerates(self.failed.len(), self.slots.len());
-        self.failed.values().next().copied().filter(|_| !is_tolerated)
+        let worst = self.failed.values().copied().min_by_key(|task| task.status.unready);
+        worst.filter(|_| !is_tolerated)
     }
 
     /// Returns whether the slot has failed, and the rollout goes on without it.
@@ -141,7 +142,9 @@ impl<'a> Rollout<'a> {
     /// Returns the run time that counts as proof: a silent node does not report that a task has ended.
     fn seen_running(&self, task: &Task) -> Option<Duration> {
         let unseen = self.seen_since(task)?.since(task.ran_since?);
-        run_time(task, self.now)?.checked_sub(unseen).filter(|_| is_in_touch(&self.state, task))
+        run_time(task, self.now)?
+            .checked_sub(unseen)
+            .filter(|_| is_in_touch(&self.state, task) && !task.status.unready)
     }
 
     fn new_tasks(&self) -> impl Iterator<Item = &'a Arc<Task>> {
@@ -168,8 +171,14 @@ impl<'a> Rollout<'a> {
                 || slot.iter().any(|old| old.meta.created < task.meta.created && ran_on(old))
         };
         let ran = run_time(task, self.now).unwrap_or_default();
+        let is_unready = task.status.unready
+            && self.update.is_some()
+            && fills(&self.state, task)
+            && may_stay(&self.state, self.service, task);
         self.is_new(task)
-            && (has_failed(task) || (task.cause() == Some(Cause::Finished) && should_run()))
+            && (has_failed(task)
+                || is_unready
+                || (task.cause() == Some(Cause::Finished) && should_run()))
             && self.config.monitor.is_none_or(|monitor| ran <= monitor)
     }
 
@@ -270,7 +279,9 @@ impl<'a> Rollout<'a> {
     }
 
     fn without_old(&self, slot: Slot, new: Option<&Arc<Task>>, tasks: &[Arc<Task>]) -> Phase<'a> {
-        let runs = |task: &&Arc<Task>| task.ran_since.is_some() && !task.status.unhealthy;
+        let runs = |task: &&Arc<Task>| {
+            task.ran_since.is_some() && !task.status.unhealthy && !task.status.unready
+        };
         if let Some(new) = new.filter(runs) {
             return self.watched_until(new, Duration::MAX).map_or(Phase::Done, Phase::Watched);
         }

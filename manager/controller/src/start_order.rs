@@ -48,9 +48,11 @@ fn is_ready(state: &State, service: &Service, condition: Condition) -> bool {
     match condition {
         _ if tasks().next().is_none() => true,
         Condition::Started => tasks().any(|task| is_complete(task) || has_started(task)),
-        Condition::Healthy => {
-            tasks().any(|task| task.status.state == TaskState::Running && !task.status.unhealthy)
-        }
+        Condition::Healthy => tasks().any(|task| {
+            task.status.state == TaskState::Running
+                && !task.status.unhealthy
+                && !task.status.unready
+        }),
         Condition::Completed => {
             let slots: BTreeSet<_> = current().map(|task| task.slot).collect();
             let done = current().filter(|task| is_complete(task)).map(|task| task.slot);
@@ -63,5 +65,6 @@ fn is_ready(state: &State, service: &Service, condition: Condition) -> bool {
 /// service.
 fn has_started(task: &Task) -> bool {
     task.ran_since.is_some()
+        || task.status.unready
         || (task.status.state == TaskState::Starting && task.container.health.is_some())
 }

@@ -8,6 +8,7 @@ mod moves;
 mod placing;
 mod plugins;
 mod policies;
+mod readiness;
 mod rebalancing;
 mod releases;
 mod replacing;
@@ -196,6 +197,7 @@ fn an_unhealthy_task_is_hidden_and_replaced_once_it_has_ended() {
         released: false,
         unhealthy: true,
         prepared: false,
+        unready: false,
     };
     world.apply(Command::Report { node: node_id(1), reports: vec![report] });
     world.settle();

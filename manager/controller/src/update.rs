@@ -9,7 +9,12 @@ use weft_model::{
     spec::FailureAction,
 };
 
-use crate::{draft::Draft, hold, rollout::Rollout, slots};
+use crate::{
+    draft::Draft,
+    hold,
+    rollout::{self, Rollout},
+    slots,
+};
 
 /// Start of the status message during a rollback.
 const ROLLING_BACK: &str = "rollback in progress";
@@ -33,7 +38,11 @@ pub(crate) fn run(draft: &mut Draft) {
         let rolls_back = service.rebalance.is_empty()
             && service.update_config().failure_action == FailureAction::Rollback;
         let cause = format!("{} failed: {}", failed.name(), reason(failed));
-        if !(rolls_back && roll_back(draft, &service, &cause)) {
+        // With no old task left to protect, the update waits for one that may only be slow.
+        let may_recover =
+            failed.status.unready && rollout::leaving(&state, &service).next().is_none();
+        let is_rolled_back = rolls_back && roll_back(draft, &service, &cause);
+        if !is_rolled_back && !may_recover {
             let cause = match awaited {
                 Some(_) => format!(": {cause}"),
                 None => format!(

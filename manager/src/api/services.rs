@@ -292,6 +292,8 @@ fn resumes(state: &State, service: &Service, spec: &ServiceSpec) -> bool {
     let repeated = || ServiceSpec {
         update: present.update,
         max_errors_ppm: present.max_errors_ppm,
+        readiness: present.readiness,
+        in_project: present.in_project,
         deployed: present.deployed.clone(),
         registry_auth: present.registry_auth.clone(),
         ..spec.clone()
@@ -354,6 +356,11 @@ fn parse_spec(
     if !state.supports(weft_model::spec::Placement::PLATFORMS_LEVEL) {
         spec.placement.platforms.clear();
         spec.host_lines.clear();
+    }
+    // A project can still be deployed during an upgrade, as it was before.
+    if !state.supports(ServiceSpec::PROJECT_LEVEL) {
+        spec.in_project = false;
+        spec.readiness = wire.readiness.unwrap_or(false);
     }
     crate::dispatcher::check_total(&spec).map_err(|error| invalid(&error))?;
     Ok(spec)

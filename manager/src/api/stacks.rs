@@ -53,8 +53,9 @@ impl StackService for Api {
         };
         let routes = request.services.iter().flat_map(|spec| &spec.routes);
         manager.warn(weft_proto::convert::route::widened(routes.flat_map(|route| &route.allow)));
-        // A deployment that is repeated closes nothing, but what the first has closed may still be open.
         let present = manager.view();
+        manager.warn(older::project_notice(&present, &request));
+        // A deployment that is repeated closes nothing, but what the first has closed may still be open.
         manager.warn(present.nodes().filter_map(|node| {
             Some(format!(
                 "node {}: {}",

@@ -141,5 +141,6 @@ fn rejection(task: &Task, error: &Invalid) -> TaskReport {
         released: false,
         unhealthy: false,
         prepared: false,
+        unready: false,
     }
 }

@@ -256,6 +256,7 @@ pub fn running(task: TaskId) -> TaskReport {
         released: false,
         unhealthy: false,
         prepared: false,
+        unready: false,
     }
 }
 

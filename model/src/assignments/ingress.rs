@@ -92,15 +92,15 @@ impl State {
             .collect()
     }
 
-    /// Returns whether a hidden member keeps its connections: it is draining, or its node has been
-    /// silent for so short a time that its daemon may only be restarting, or its line may return.
+    /// Returns whether a hidden member keeps its connections: it is draining or not ready, or its node
+    /// has been silent for so short a time that its daemon may only be restarting, or its line may return.
     pub(super) fn keeps_connections(&self, holder: Holder, node: &Node) -> bool {
         let Holder::Task(task) = holder else { return false };
         let Some(task) = self.task(task) else { return false };
         let drains = self.drain_timeout(task.service).is_some();
         let runs = task.status.state == TaskState::Running && node.state != NodeState::Down;
         let may_return = node.state == NodeState::Silent && node.spec.may_drop_out();
-        runs && (drains || task.drain.is_some() || may_return)
+        runs && (drains || task.drain.is_some() || task.status.unready || may_return)
     }
 }
 

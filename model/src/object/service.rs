@@ -157,7 +157,7 @@ pub enum Slot {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskStatus {
     pub state: TaskState,
-    /// Time of the last change of `state`.
+    /// Time of the last change of `state`, or of the readiness of a running task.
     pub since: Time,
     /// Description for users: "started", "task: non-zero exit (1)".
     pub message: String,
@@ -170,6 +170,10 @@ pub struct TaskStatus {
     /// about to end.
     #[serde(default)]
     pub unhealthy: bool,
+    /// Whether the readiness check has failed too often: the task gets no new connections until it
+    /// passes again.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub unready: bool,
 }
 
 /// Progress of a task that keeps its connections for a while before it stops.
@@ -217,6 +221,9 @@ pub struct Task {
     /// Whether the task's node was down, and has not reported since that the task still runs.
     #[serde(default, skip_serializing_if = "is_default")]
     pub unconfirmed: bool,
+    /// The present [`ServiceSpec::readiness`] of the task's service.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub readiness: bool,
     /// [`ServiceSpec::force_update`] of the task's spec; 0 below [`Task::HANDOVER_LEVEL`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub force_update: u64,
@@ -313,11 +320,17 @@ impl Task {
         self.is_live() && self.status.state < TaskState::Running
     }
 
+    /// Returns whether the task's command runs, and has yet to pass its check, or to pass it again.
+    pub fn awaits_readiness(&self) -> bool {
+        self.is_live() && (self.status.state == TaskState::Starting || self.status.unready)
+    }
+
     /// Returns whether the task should run, runs and is healthy.
     pub fn is_ready(&self) -> bool {
         self.is_live()
             && self.status.state == TaskState::Running
             && !self.status.unhealthy
+            && !self.status.unready
             && !self.unconfirmed
     }
 

@@ -210,6 +210,12 @@ pub struct ServiceSpec {
     /// Share of answers with 5xx, in parts per million, by which new tasks may exceed the old ones.
     #[serde(default, skip_serializing_if = "is_default")]
     pub max_errors_ppm: Option<u32>,
+    /// Whether a task that fails its health check only loses its traffic, and keeps running.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub readiness: bool,
+    /// Whether the service belongs to a Compose project.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub in_project: bool,
     /// Incremented to replace all tasks although nothing else has changed.
     pub force_update: u64,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -227,6 +233,9 @@ pub struct ServiceSpec {
 }
 
 impl ServiceSpec {
+    /// Schema level of [`Self::in_project`].
+    pub const PROJECT_LEVEL: crate::schema::Level = 4;
+
     /// Returns a service of `replicas` tasks with Docker's defaults.
     pub fn replicated(name: &str, replicas: u32, container: ContainerSpec) -> Self {
         Self {
@@ -250,6 +259,8 @@ impl ServiceSpec {
             rollback: None,
             update: UpdateConfig::default(),
             max_errors_ppm: None,
+            readiness: false,
+            in_project: false,
             force_update: 0,
             unused_log: super::UnusedLog::default(),
             host_lines: Vec::new(),
@@ -289,6 +300,8 @@ impl ServiceSpec {
             rollback: _,
             update: _,
             max_errors_ppm: _,
+            readiness: _,
+            in_project: _,
             unused_log: _,
             host_lines: _,
             rivals: _,

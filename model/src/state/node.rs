@@ -295,6 +295,7 @@ impl State {
         self.change_task(id, |task| {
             if !task.status.state.is_final() {
                 task.status.state = TaskState::Orphaned;
+                task.status.unready = false;
                 task.status.since = now;
                 task.status.message = "its node was removed".to_owned();
             }

@@ -164,6 +164,8 @@ impl<'a> Judge<'a> {
             rollback: _,
             update: _,
             max_errors_ppm: _,
+            readiness: _,
+            in_project: _,
             force_update: _,
             unused_log: _,
             host_lines: _,

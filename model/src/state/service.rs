@@ -91,6 +91,12 @@ impl State {
         if service.spec.routes != spec.routes {
             self.reroute_tasks(&next);
         }
+        if service.spec.readiness != spec.readiness {
+            let live = self.tasks_of(id).filter(|task| task.is_live());
+            for task in Vec::from_iter(live.map(|task| task.id)) {
+                self.change_task(task, |task| task.readiness = spec.readiness);
+            }
+        }
         // Docker's client would take the old status for the result of this change.
         let is_rolled_back =
             |status: &mut UpdateStatus| status.state == UpdateState::RollbackCompleted;

@@ -39,6 +39,7 @@ impl State {
             exit_code: None,
             pid: 0,
             unhealthy: false,
+            unready: false,
         };
         let task = Task {
             id,
@@ -55,6 +56,7 @@ impl State {
             held: false,
             prepared: false,
             unconfirmed: false,
+            readiness: service.spec.readiness,
             force_update: match self.level >= Task::HANDOVER_LEVEL {
                 true => service.spec.force_update,
                 false => 0,
@@ -249,11 +251,20 @@ impl State {
                         exit_code: report.exit_code,
                         pid: report.pid,
                         unhealthy: report.unhealthy,
+                        unready: report.unready,
                     };
                 });
             } else if report.is_progress(task) {
                 let message = report.message.chars().take(MESSAGE_MAX).collect();
+                let now = self.now;
                 self.change_task(report.task, |task| {
+                    if report.changes_readiness(task) {
+                        task.status.unready = report.unready;
+                        task.status.error = report.error.chars().take(MESSAGE_MAX).collect();
+                        if task.status.state == TaskState::Running {
+                            task.status.since = now;
+                        }
+                    }
                     task.status.message = message;
                     task.status.unhealthy |= report.unhealthy;
                     task.prepared |= report.prepared;
@@ -299,6 +310,7 @@ impl State {
         let now = self.now;
         self.change_task(id, |task| {
             task.status.state = state;
+
             task.status.since = now;
             task.status.message = message.to_owned();
         });
@@ -334,9 +346,17 @@ impl TaskReport {
             [TaskState::Preparing, TaskState::Preparing] => {
                 is_pulling || (self.prepared && !task.prepared)
             }
+            _ if self.changes_readiness(task) => true,
             [TaskState::Running, TaskState::Running] => task.unconfirmed,
             _ => false,
         }
+    }
+
+    /// A daemon that has restarted may take a running task for one that still starts.
+    fn changes_readiness(&self, task: &Task) -> bool {
+        matches!(task.status.state, TaskState::Starting | TaskState::Running)
+            && self.unready != task.status.unready
+            && (self.unready || self.state == TaskState::Running)
     }
 }
 

@@ -273,6 +273,7 @@ fn tries() -> impl Strategy<Value = Try> {
                 released,
                 unhealthy,
                 prepared: false,
+                unready: false,
             };
             Command::Report { node: node(on), reports: vec![report] }
         }),

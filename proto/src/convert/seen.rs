@@ -18,9 +18,14 @@ pub fn down_node<'a>(state: &'a State, task: &Task) -> Option<&'a Node> {
     (node.state == NodeState::Down && !task.status.state.is_final()).then_some(&**node)
 }
 
-/// Returns the state of a task as far as it is known.
+/// Returns the state of a task as far as it is known. Proxies and older clients take a running task
+/// for one that serves, so a task that is not ready is starting again.
 pub fn task_state(state: &State, task: &Task) -> TaskState {
-    down_node(state, task).map_or(task.status.state, |_| TaskState::Orphaned)
+    match down_node(state, task) {
+        Some(_) => TaskState::Orphaned,
+        None if task.status.unready => TaskState::Starting,
+        None => task.status.state,
+    }
 }
 
 /// Returns whether a task is known to serve.

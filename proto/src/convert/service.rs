@@ -43,6 +43,8 @@ pub fn spec(spec: &ServiceSpec) -> v1::ServiceSpec {
         rollback,
         update,
         max_errors_ppm,
+        readiness,
+        in_project,
         unused_log,
         host_lines,
         rivals: _,
@@ -78,6 +80,8 @@ pub fn spec(spec: &ServiceSpec) -> v1::ServiceSpec {
         update: Some(self::update(update)),
         rules: super::rules::rules(rules),
         max_error_ratio: max_errors_ppm.map(ratio),
+        readiness: (readiness != in_project).then_some(*readiness),
+        in_project: *in_project,
     }
 }
 
@@ -125,6 +129,8 @@ pub fn spec_of<E: From<Invalid>>(
         update,
         host_lines,
         max_error_ratio,
+        readiness,
+        in_project,
         // `auth_of` reads these.
         registry_credentials: _,
     } = wire;
@@ -171,6 +177,8 @@ pub fn spec_of<E: From<Invalid>>(
         update: update_of(UPDATE, update.as_ref())?,
         rules: super::rules::rules_of(rules.as_ref())?,
         max_errors_ppm: max_error_ratio.map(|it| ppm(Field::MaxErrorRatio, it)).transpose()?,
+        readiness: readiness.unwrap_or(*in_project),
+        in_project: *in_project,
         force_update: 0,
         unused_log: unused_log::of(wire),
         host_lines: host_lines.clone(),

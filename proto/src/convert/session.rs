@@ -220,6 +220,7 @@ mod tests {
             released: true,
             unhealthy: true,
             prepared: false,
+            unready: false,
         };
         let reports = Reports { number: 2, reports: vec![report] };
         let bytes = reports.to_wire();

@@ -19,7 +19,7 @@ pub fn task(state: &State, task: &Task) -> v1::Task {
     // A task with a later start time is retried then.
     let retry = (task.start_at > state.now()).then_some(task.start_at);
     let is_delayed = retry.is_some() && task.attempt > 0 && task.node.is_none();
-    let mut status = status(&task.status);
+    let mut status = status(&task.status, seen::task_state(state, task));
     if task.is_ready() {
         let conflicts = port::conflicts(&task.ports, node.map(|node| &**node).into_iter());
         status.error = conflicts.join("; ");
@@ -74,14 +74,15 @@ fn attachments(state: &State, task: &Task) -> Vec<v1::TaskAttachment> {
     .collect()
 }
 
-fn status(status: &TaskStatus) -> v1::TaskStatus {
+fn status(status: &TaskStatus, seen: TaskState) -> v1::TaskStatus {
     v1::TaskStatus {
-        state: task_state(status.state).into(),
+        state: task_state(seen).into(),
         since: Some(value::timestamp(status.since)),
         message: status.message.clone(),
         error: status.error.clone(),
         exit_code: status.exit_code,
         pid: status.pid,
+        unready: status.unready,
     }
 }
 

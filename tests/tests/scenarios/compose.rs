@@ -1,5 +1,6 @@
 //! Files of Compose, with its meaning.
 
+mod life_cycle;
 mod selection;
 mod shop;
 
@@ -17,6 +18,15 @@ fn sh(lab: &Lab, script: &str) -> Output {
 fn write(lab: &Lab, text: &str) {
     sh(lab, "true").ok();
     fs::write(lab.dir().join("My App/compose.yaml"), text).expect("the directory is writable");
+}
+
+/// Returns a node with the image `app`, which declares the volume /data.
+fn project(name: &str, text: &str) -> Lab {
+    let lab = Lab::cluster(name, 1, 0);
+    let base = "x-base: &base {image: app, init: true, deploy: {update_config: {monitor: 100ms}}}";
+    write(&lab, &format!("{base}{text}"));
+    sh(&lab, &format!("weft load -i {}", lab.image_archive("app:latest").display())).ok();
+    lab
 }
 
 #[test]

@@ -223,3 +223,48 @@ fn unhealthy_task_keeps_its_checks_and_its_successor_waits_as_ready() {
     assert_eq!(state["Health"]["Status"], "unhealthy");
     assert_eq!(state["Health"]["Log"][0]["ExitCode"], 1);
 }
+
+#[test]
+fn readiness_check_takes_the_traffic_and_gives_it_back() {
+    let lab = Lab::cluster("readiness", 1, 0);
+    let host = lab.host(1);
+    lab.network("shop", "10.20.0.0/24");
+    let clients = lab.clients("shop");
+    let client = &clients[0];
+    let image = lab.image();
+    let mut create = vec!["service", "create", "--name", "web", "--network", "shop", "--readiness"];
+    create.extend(["--health-cmd", "echo no quorum; test ! -e /ill", "--health-interval", "200ms"]);
+    create.extend([image.as_str(), "peer", "serve", "80"]);
+    host.weft(&create).ok();
+    let task = host.containers("web").remove(0);
+    let address = task.address("shop").expect("an address");
+    let is_served = |wanted: bool| {
+        client.eventually("the virtual address follows the check", PATIENCE.as_secs(), |client| {
+            let answer = client.tcp("web", 80);
+            if answer.is_ok() == wanted { Ok(()) } else { Err(format!("{answer:?}")) }
+        });
+    };
+    is_served(true);
+
+    task.sh("touch /ill").ok();
+    is_served(false);
+    resolves_to(client, "1.web", &[&address]);
+    let top = host.cli("top");
+    assert!(top.stdout.contains("web.1 is not ready (exit code 1): no quorum"), "{top}");
+    host.kill9();
+    host.start();
+    lab.nodes_ready(1);
+    wait_for_states(host, "web", &[("web.1", "Starting")]);
+
+    task.sh("rm /ill").ok();
+    is_served(true);
+    assert_eq!(tasks(host, "web").expect("a list").len(), 1);
+
+    host.cli("service update --readiness=false web").ok();
+    task.sh("touch /ill").ok();
+    eventually("the task is replaced", PATIENCE, || {
+        let found = tasks(host, "web")?;
+        let has_failed = found.iter().any(|task| task[2].contains("unhealthy container"));
+        if has_failed { Ok(()) } else { Err(format!("{found:?}")) }
+    });
+}

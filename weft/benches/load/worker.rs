@@ -197,5 +197,6 @@ fn running(task: TaskId) -> TaskReport {
         released: false,
         unhealthy: false,
         prepared: false,
+        unready: false,
     }
 }

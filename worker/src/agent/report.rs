@@ -74,6 +74,7 @@ pub(super) fn task_report(task: TaskId, state: TaskState, message: &str) -> Task
         released: false,
         unhealthy: false,
         prepared: false,
+        unready: false,
     }
 }
 

@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use weft_docker_types::{
-    json::{service::is_job, task::state_of},
+    json::{
+        service::is_job,
+        task::{is_unready, state_of},
+    },
     protobuf::{ProtoDuration, nanos},
 };
 use weft_proto::v1::{self, TaskState};
@@ -29,10 +32,10 @@ pub(super) fn of<'a>(
     let any_is = |state| current.iter().any(|task| state_of(task) == state);
     let all = Vec::from_iter(all);
     let awaits_job = service.update_status.as_ref().is_some_and(|it| !it.awaited_job.is_empty());
-    if awaits_job
-        || (is_job(spec)
-            && all.iter().any(|task| state_of(task) == TaskState::Running && !is_stopping(task)))
-    {
+    let works = |task: &&v1::Task| {
+        is_unready(task) || (state_of(task) == TaskState::Running && !is_stopping(task))
+    };
+    if awaits_job || (is_job(spec) && all.iter().any(works)) {
         return UNLIMITED;
     }
     // A stopping task may free what the others wait for.

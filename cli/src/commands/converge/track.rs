@@ -7,7 +7,7 @@ use std::{
 
 use weft_docker_types::json::{
     service::{is_job, replicas},
-    task::{is_wanted, pull_progress, reason, runs, state, state_of},
+    task::{is_unready, is_wanted, pull_progress, reason, runs, state, state_of},
 };
 use weft_operations::condition::{end_reason, has_failed, is_canary, slot, update_text};
 use weft_proto::v1::{self, TaskState, watch_response::Object};
@@ -499,6 +499,10 @@ impl Tracker {
                 update_text(status),
                 format!("weft service ps {name}; weft service rollback {name}"),
             );
+        }
+        if let Some(task) = self.current().find(|task| is_unready(task)) {
+            let why = format!("{} keeps running, but is {}", task.name, reason(task));
+            return (why, format!("weft service logs {}", self.target.name()));
         }
         if let Some(last) = self.failures().max_by_key(|task| since(task)) {
             return (format!("{}: {}", last.name, end_reason(last)), self.ps());

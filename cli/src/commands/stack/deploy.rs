@@ -70,11 +70,12 @@ pub(super) async fn send(
     (request.plan, request.request_id) = (flags.plan, request_id());
     request.pause_after = flags.pause_after.unwrap_or(0);
     // An earlier leader may skip these.
-    let essential = v1::DeployStackRequest {
+    let mut essential = v1::DeployStackRequest {
         image_configs: Vec::new(),
         left_out: Vec::new(),
         ..request.clone()
     };
+    essential.services.iter_mut().for_each(|spec| spec.in_project = false);
     leader::check_understands(client, what, "DeployStackRequest", &essential).await?;
     request.schema_level = weft_proto::convert::level::LEVEL;
     request.refuse_if_stuck = !flags.wait.detach;

@@ -42,7 +42,8 @@ fn the_sample_sets_every_field() {
     let all = fields(&sample::runs()).into_iter().chain(fields(&sample::services()));
     // `links` is short for `networks.links`; the flags of `weft run` use it.
     // The others exclude the rest of the sample; the scenarios of `compose` set them.
-    let others = ["links", "container.addresses", "container.network_of", "container.one_off"];
+    let others =
+        ["links", "container.addresses", "container.network_of", "container.one_off", "in_project"];
     let unset = all.filter(|(path, values)| values.is_empty() && !others.contains(&&**path));
     let unset = Vec::from_iter(unset.map(|(path, _)| path));
     assert!(
@@ -173,7 +174,7 @@ fn dockers_service_keeps_every_field() {
              container.pid_mode container.ipc_mode container.seccomp_profile \
              container.system_paths_unconfined container.cgroup schedule drain_timeout ports.host_ip \
              ports.local ports.affinity ports.proxy_protocol named_ports prefer_near routes \
-             max_error_ratio rules",
+             max_error_ratio rules readiness",
             "Docker's services have no keys for them; an update keeps their values",
         ),
     ];

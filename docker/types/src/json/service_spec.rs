@@ -23,6 +23,7 @@ objects! {
         "Mode" mode: ServiceMode,
         "Schedule" schedule: Option<Schedule> [omitempty unsupported],
         "MaxErrorRatio" max_error_ratio: Option<f64> [omitempty unsupported],
+        "Readiness" readiness: Option<bool> [omitempty unsupported],
         "Rules" rules: Option<Rules> [omitempty unsupported],
         "EndpointSpec" endpoint: EndpointSpec,
         "UpdateConfig" update: Option<UpdateConfig> [omitempty],
@@ -98,6 +99,8 @@ impl ServiceSpec {
             // `weft route inspect` shows these.
             routes: _,
             max_error_ratio,
+            readiness,
+            in_project,
             rules,
             // These come in a header, and are never shown.
             registry_credentials: _,
@@ -116,6 +119,7 @@ impl ServiceSpec {
                 })
             }),
             max_error_ratio: max_error_ratio.and_then(|it| view.own(it)),
+            readiness: view.own(true).filter(|_| readiness.unwrap_or(*in_project)),
             endpoint: EndpointSpec::new(spec, view),
             update: update.map(UpdateConfig::new),
             rollback: rollback.map(UpdateConfig::new),
@@ -137,6 +141,7 @@ impl ServiceSpec {
             networks,
             schedule: _,
             max_error_ratio: _,
+            readiness: _,
             rules: _,
         } = self;
         if !name.is_empty() {

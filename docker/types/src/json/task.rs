@@ -71,6 +71,11 @@ pub fn runs(task: &v1::Task) -> bool {
     is_wanted(task) && state_of(task) == v1::TaskState::Running
 }
 
+/// Returns whether a task should run, and fails its readiness check.
+pub fn is_unready(task: &v1::Task) -> bool {
+    is_wanted(task) && task.status.as_ref().is_some_and(|status| status.unready)
+}
+
 /// Returns a text such as `pulling 40 %` while the task's node gets the image.
 pub fn pull_progress(task: &v1::Task) -> Option<&str> {
     let message = task.status.as_ref()?.message.as_str();

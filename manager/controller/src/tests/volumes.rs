@@ -184,6 +184,7 @@ fn task_that_never_created_its_volume_pins_nothing() {
                 released: true,
                 unhealthy: false,
                 prepared: false,
+                unready: false,
             };
             world.apply(Command::Report { node: node_id(1), reports: vec![report] });
             world.update(on(2));

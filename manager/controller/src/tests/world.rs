@@ -182,6 +182,7 @@ impl World {
             released: state.is_final(),
             unhealthy: false,
             prepared: task.held,
+            unready: false,
         };
         self.apply(Command::Report { node, reports: vec![report] });
     }

@@ -62,6 +62,8 @@ pub(super) fn adapt(
                 level,
             ));
         }
+        // No file sets it, so its author has nothing to remove.
+        kept.retain(|field| field != "in_project");
         kept.sort_unstable();
         kept.dedup();
         if !kept.is_empty() {
@@ -72,6 +74,15 @@ pub(super) fn adapt(
         }
     }
     (specs, all)
+}
+
+/// Returns what a Compose project lacks while some node has not been upgraded.
+pub(super) fn project_notice(state: &State, request: &v1::DeployStackRequest) -> Option<String> {
+    let is_project = request.services.iter().any(|spec| spec.in_project);
+    let notice = "a node runs a release before 0.5.0, so unhealthy containers are replaced, and restarts \
+                  erase the files outside volumes; run weft compose up again after weft cluster upgrade";
+    (is_project && !state.supports(weft_model::spec::ServiceSpec::PROJECT_LEVEL))
+        .then(|| notice.to_owned())
 }
 
 /// Returns whether the stack in these labels has marked a volume as shared.

@@ -120,6 +120,11 @@ impl Draft {
         };
         super::deploy::check_owner(&present.spec.labels, &spec.labels, "remove it first")?;
         spec.force_update = present.spec.force_update;
+        // The releases of 0.4.0 do not say that they are of a project.
+        if present.spec.in_project && !spec.in_project {
+            spec.in_project = true;
+            spec.readiness = present.spec.readiness;
+        }
         spec.registry_auth = present.spec.registry_auth.clone().or(spec.registry_auth);
         if spec == *present.spec || spec.differs_only_in_deployed(&present.spec) {
             return Ok(());

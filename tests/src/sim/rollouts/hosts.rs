@@ -226,5 +226,6 @@ fn report_of(container: &Container) -> TaskReport {
         released: state.is_final(),
         unhealthy: container.phase == Phase::Ended(End::Unhealthy),
         prepared: container.phase == Phase::Created && container.task.held,
+        unready: false,
     }
 }

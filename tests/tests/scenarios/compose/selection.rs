@@ -2,16 +2,7 @@
 
 use weft_tests::Lab;
 
-use super::{sh, write};
-
-/// Returns a node with the image `app`, which declares the volume /data.
-fn project(name: &str, text: &str) -> Lab {
-    let lab = Lab::cluster(name, 1, 0);
-    let base = "x-base: &base {image: app, init: true, deploy: {update_config: {monitor: 100ms}}}";
-    write(&lab, &format!("{base}{text}"));
-    sh(&lab, &format!("weft load -i {}", lab.image_archive("app:latest").display())).ok();
-    lab
-}
+use super::{project, sh};
 
 fn services(lab: &Lab) -> String {
     sh(lab, "weft service ls --format '{{.Name}}' | LC_ALL=C sort | xargs").ok()

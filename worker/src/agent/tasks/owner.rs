@@ -63,6 +63,7 @@ pub(super) async fn run(
                 prepared: None,
                 running: task_report(id, TaskState::Running, "started"),
                 is_reported: false,
+                is_unready: false,
                 needs_client: false,
                 stopped: None,
             };
@@ -96,6 +97,8 @@ struct TaskOwner<'a> {
     /// Sent after the first successful health check.
     running: TaskReport,
     is_reported: bool,
+    /// Whether the last report says that the readiness check fails.
+    is_unready: bool,
     /// Whether the loss of a one-off command's client is yet to be noticed.
     needs_client: bool,
     /// Result of a task that did not end by itself.
@@ -218,9 +221,12 @@ impl TaskOwner<'_> {
                 return exit.map_or_else(|error| TaskOutcome::failed(chain(&error)), |exit| self.outcome(&exit));
             }
         }
-        // A container that was healthy under an earlier daemon stays healthy until a check fails.
-        let was_healthy = self.task.status.state == TaskState::Running;
-        let initial = if was_healthy { HealthState::Healthy } else { HealthState::Starting };
+        // A container keeps the health that it had under an earlier daemon until a check says otherwise.
+        let initial = match self.task.status.state {
+            _ if self.task.status.unready => HealthState::Unhealthy,
+            TaskState::Running => HealthState::Healthy,
+            _ => HealthState::Starting,
+        };
         let spec = Arc::clone(&self.task.container);
         match (self.driver.supervise(self, &spec, initial).await, self.stopped.take()) {
             (Some(Ok(exit)), Some(end)) => TaskOutcome { exit_code: Some(exit.code), ..end },
@@ -238,6 +244,18 @@ impl TaskOwner<'_> {
     /// Returns whether the newest assignment of the task has a property.
     fn is(&self, has: fn(&Task) -> bool) -> bool {
         self.wanted.borrow().as_deref().is_some_and(has)
+    }
+
+    /// Takes the traffic from a task that keeps running.
+    fn report_unready(&mut self, error: String) {
+        let was_unready = std::mem::replace(&mut self.is_unready, true);
+        if was_unready && !self.is(|task| task.unconfirmed) {
+            return;
+        }
+        let has_served =
+            self.is_reported || self.is(|task| task.status.state == TaskState::Running);
+        let state = if has_served { TaskState::Running } else { TaskState::Starting };
+        report(self.reports, TaskReport { state, error, unready: true, ..self.running.clone() });
     }
 
     /// Reports the container's end, releases its networks, and reports the release.
@@ -371,6 +389,12 @@ impl Owner for TaskOwner<'_> {
             {
                 TaskOutcome::failed(NO_CLIENT)
             }
+            Some(Health { state: HealthState::Unhealthy, probes, .. })
+                if self.is(|task| task.readiness) =>
+            {
+                self.report_unready(unhealthy::not_ready(probes.back()));
+                return Verdict::Continue;
+            }
             Some(Health { state: HealthState::Unhealthy, probes, .. }) => {
                 if self.is_reported {
                     // Removes the task from DNS and load balancing.
@@ -381,7 +405,8 @@ impl Owner for TaskOwner<'_> {
             Some(Health { state: HealthState::Starting, .. }) => return Verdict::Continue,
             Some(Health { state: HealthState::Healthy, .. }) | None => {
                 let was_reported = std::mem::replace(&mut self.is_reported, true);
-                if !was_reported || self.is(|task| task.unconfirmed) {
+                let was_unready = std::mem::take(&mut self.is_unready);
+                if !was_reported || was_unready || self.is(|task| task.unconfirmed) {
                     report(self.reports, self.running.clone());
                 }
                 return Verdict::Continue;

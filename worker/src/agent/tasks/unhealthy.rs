@@ -1,4 +1,4 @@
-//! Error text of a task that was stopped because its health check failed.
+//! Error texts of a task whose health check fails.
 
 use crate::containers::health::Probe;
 
@@ -7,11 +7,20 @@ const SAID_MAX: usize = 160;
 
 /// Returns, for example, `task: unhealthy container (exit code 1): wget: connection refused`.
 pub(super) fn reason(last: Option<&Probe>) -> String {
-    let Some(probe) = last else { return "task: unhealthy container".to_owned() };
+    with_result("task: unhealthy container", last)
+}
+
+/// Like [`reason`], for a task that keeps running.
+pub(super) fn not_ready(last: Option<&Probe>) -> String {
+    with_result("not ready", last)
+}
+
+fn with_result(what: &str, last: Option<&Probe>) -> String {
+    let Some(probe) = last else { return what.to_owned() };
     let said = probe.output.lines().map(str::trim).rfind(|line| !line.is_empty());
     let said = said.map(|line| line.chars().take(SAID_MAX).collect::<String>());
     let said = said.map_or_else(String::new, |line| format!(": {line}"));
-    format!("task: unhealthy container (exit code {}){said}", probe.exit_code)
+    format!("{what} (exit code {}){said}", probe.exit_code)
 }
 
 #[cfg(test)]

@@ -105,13 +105,13 @@ impl AssignmentIndex<'_> {
         of_service.or_else(|| stack::name(&task.container.labels).map(str::to_owned))
     }
 
-    /// Returns the names that lead a task to its peers that are not ready. A task that runs keeps
+    /// Returns the names that lead a task to its peers that are not ready. A task that serves keeps
     /// only those of ports: it may use the others to spread requests.
     pub(super) fn peer_names(&self, task: &Task) -> BTreeSet<String> {
         let Some(service) = self.service(task.service) else { return BTreeSet::new() };
         let networks = || task.networks.iter().map(|usage| usage.network);
-        let lists =
-            networks().filter(|_| task.is_starting()).flat_map(|it| task_lists(service, it));
+        let needs_peers = task.is_starting() || task.status.unready;
+        let lists = networks().filter(|_| needs_peers).flat_map(|it| task_lists(service, it));
         lists.chain(networks().flat_map(|it| port_names(service, it))).collect()
     }
 }

@@ -66,6 +66,11 @@ impl AssignmentIndex<'_> {
             backends.all.extend(&task.addresses);
             backends.best.extend(task.addresses.iter().filter(|_| rank == backends.rank));
         }
+        for task in self.endpoints.values().filter(|task| task.is_fallback) {
+            let Some(service) = task.service else { continue };
+            let fallback = || Backends { best: task.addresses.clone(), ..Backends::default() };
+            all.entry((service, task.network)).or_insert_with(fallback);
+        }
         all
     }
 

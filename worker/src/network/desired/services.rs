@@ -250,6 +250,7 @@ pub(super) mod tests {
             site: None,
             other_subnets: Vec::new(),
             has_node_name: false,
+            is_fallback: false,
             hostname: String::new(),
             rules: Default::default(),
         }

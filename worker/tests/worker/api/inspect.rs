@@ -75,6 +75,7 @@ fn endpoint(network: NetworkId, addresses: &[&str], mac: u8, name: &str) -> Item
             site: None,
             other_subnets: Vec::new(),
             has_node_name: false,
+            is_fallback: false,
             hostname: String::new(),
             ports: vec![],
             rules: Default::default(),
