@@ -32,7 +32,7 @@ const SYSTEMD: &str = "/run/systemd/system";
 const END_WITHIN: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(20);
 /// Files of the daemon in directories that may contain other files.
-const IN_STATE_DIR: [&str; 29] = [
+const IN_STATE_DIR: [&str; 30] = [
     "assignments",
     "assignments.changes",
     "assignments.changes.new",
@@ -60,6 +60,7 @@ const IN_STATE_DIR: [&str; 29] = [
     crate::origin::FILE,
     plugins::DIRECTORY,
     "raft",
+    "shared-layers",
     "volumes",
     "wireguard",
 ];

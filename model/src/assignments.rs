@@ -557,8 +557,9 @@ impl State {
         let (service, names, hostname, wanted) = match attachment.holder {
             Holder::Task(task) => {
                 let task = self.task(task)?;
-                let names =
+                let mut names =
                     vec![task.container_name(), task.name(), task.id.short(), task.host_name()];
+                names.extend(task.inherits.map(|first| first.short()));
                 (
                     Some(task.service),
                     names,

@@ -447,6 +447,11 @@ pub enum Command {
         #[serde(default, skip_serializing_if = "is_default")]
         like: Option<TaskId>,
     },
+    /// Sets [`crate::Task::inherits`].
+    Inherit {
+        task: TaskId,
+        from: Option<TaskId>,
+    },
     /// Lets a held task start.
     Proceed {
         task: TaskId,
@@ -678,6 +683,7 @@ impl Command {
                 | Self::Rebalance { .. }
                 | Self::RemoveService { .. }
                 | Self::CreateTask { .. }
+                | Self::Inherit { .. }
                 | Self::Proceed { .. }
                 | Self::Retain { .. }
                 | Self::Doubt { .. }

@@ -300,6 +300,7 @@ impl State {
                 self.create_task(*id, *service, *slot, *attempt, *start_at, *takes_over)?;
                 self.make_successor(*id, *held, *like)
             }
+            Command::Inherit { task, from } => self.edit_task(*task, |task| task.inherits = *from),
             Command::Proceed { task } => self.edit_task(*task, |task| task.held = false),
             Command::Retain { task, spec_version } => {
                 self.edit_task(*task, |task| task.spec_version = *spec_version)

@@ -90,7 +90,7 @@ pub enum ComposeCommand {
         #[command(flatten)]
         line: CommandLine,
     },
-    /// Replace the tasks of services [default: all but jobs]
+    /// Restart the containers of services [default: all but jobs]
     Restart {
         #[arg(value_name = "SERVICE")]
         services: Vec<String>,
@@ -158,6 +158,9 @@ pub struct UpArgs {
     /// Do not deploy the services that the named ones depend on
     #[arg(long)]
     pub no_deps: bool,
+    /// Replace the containers even if nothing has changed, but not those of dependencies
+    #[arg(long)]
+    pub force_recreate: bool,
     /// Number of replicas of a service, instead of that in the file
     #[arg(long, value_name = "SERVICE=N", value_parser = scale)]
     pub scale: Vec<(String, u32)>,

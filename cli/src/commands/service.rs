@@ -321,6 +321,7 @@ fn update_request(
         version: before.meta.as_ref().map_or(0, |meta| meta.version),
         spec: Some(spec),
         force,
+        keep_files: false,
         refuse_if_stuck: false,
         pause_after: 0,
         schema_level: weft_proto::convert::level::LEVEL,
@@ -333,6 +334,7 @@ fn update_request(
 #[derive(Default)]
 struct Options {
     force: bool,
+    keep_files: bool,
     refuse_if_stuck: bool,
     pause_after: u32,
 }
@@ -343,7 +345,7 @@ async fn change(
     client: &Client,
     command: &str,
     name: &str,
-    Options { force, refuse_if_stuck, pause_after }: Options,
+    Options { force, keep_files, refuse_if_stuck, pause_after }: Options,
     change: impl Fn(&mut v1::ServiceSpec) -> Result,
     context: &mut Context<'_>,
 ) -> Result<(v1::Service, v1::Service)> {
@@ -356,6 +358,7 @@ async fn change(
             warn_of_unnamed(client, &before, &spec, context).await?;
         }
         let request = v1::UpdateServiceRequest {
+            keep_files,
             refuse_if_stuck,
             pause_after,
             ..update_request(&before, spec, force)
@@ -379,14 +382,14 @@ async fn change(
     }
 }
 
-/// Replaces the tasks of a service.
+/// Restarts the tasks of a service with their files.
 pub(super) async fn restart(
     client: &Client,
     command: &str,
     name: &str,
     context: &mut Context<'_>,
 ) -> Result<Target> {
-    let options = Options { force: true, refuse_if_stuck: true, pause_after: 0 };
+    let options = Options { force: true, keep_files: true, refuse_if_stuck: true, pause_after: 0 };
     let (before, after) = change(client, command, name, options, |_| Ok(()), context).await?;
     Ok(Target::new(after, Some(&before), Goal::Converge))
 }
@@ -431,6 +434,7 @@ async fn update(client: &Client, args: &ServiceUpdateArgs, context: &mut Context
     // A command that waits would only fail later, and leave the update begun.
     let options = Options {
         force: changes.force,
+        keep_files: false,
         refuse_if_stuck: !args.wait.detach,
         pause_after: args.pause_after.unwrap_or(0),
     };

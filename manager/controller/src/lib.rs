@@ -25,6 +25,7 @@ pub mod forecast;
 pub mod hold;
 pub mod ids;
 pub mod ingress;
+pub mod inherit;
 mod jobs;
 pub mod keys;
 mod load;

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use weft_model::{Command, Desired, ServiceId, Task, TaskId, object::Slot};
 
-use crate::{draft::Draft, slots::was_retired, volumes::has_started};
+use crate::{draft::Draft, inherit, slots::was_retired, volumes::has_started};
 
 /// Deletes tasks that were to be removed and have ended, and all but the newest tasks in each
 /// slot's history.
@@ -35,7 +35,11 @@ pub(crate) fn run(draft: &mut Draft) {
         // The last task that had the volumes shows where they are.
         let user = tasks.iter().find(|task| has_started(task));
         let user = user.filter(|task| !task.container.mounts.is_empty()).map(|task| task.id);
-        let is_needed = |task: &Task| is_success(task) || [retired, user].contains(&Some(task.id));
+        // Its node would delete the files before the successor has them.
+        let last_run = service.and_then(|service| inherit::last_run(draft.state(), service, tasks));
+        let last_run = last_run.map(|task| task.id);
+        let is_needed =
+            |task: &Task| is_success(task) || [retired, user, last_run].contains(&Some(task.id));
         let old = tasks.iter().skip(kept as usize).filter(|task| !is_needed(task));
         gone.extend(old.map(|task| task.id));
     }

@@ -17,7 +17,7 @@ use weft_model::{
 
 use crate::{
     draft::Draft,
-    hold,
+    hold, inherit,
     restart::{self, Start, run_time},
     scale::takes_global_task,
     slots::{
@@ -120,11 +120,18 @@ impl<'a> Rollout<'a> {
         running.filter_map(|task| task.ran_since).max().filter(|start| *start >= self.began)
     }
 
-    /// Returns the order for a slot. Two tasks must not write to one volume, or have one address.
+    /// Returns the order for a slot. Two tasks must not write to one volume or layer, or have one address.
     pub(crate) fn order(&self, slot: Slot) -> UpdateOrder {
         let container = &self.service.spec.container;
         let has_fixed_address = !container.addresses.is_empty() || !container.network_of.is_empty();
-        match has_fixed_address || volumes::is_exclusive(&self.state, self.service, slot) {
+        let is_restart = self
+            .slots
+            .get(&slot)
+            .is_some_and(|tasks| inherit::is_restart(&self.state, self.service, tasks));
+        match has_fixed_address
+            || is_restart
+            || volumes::is_exclusive(&self.state, self.service, slot)
+        {
             true => UpdateOrder::StopFirst,
             false => self.config.order,
         }

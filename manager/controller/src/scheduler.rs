@@ -12,6 +12,7 @@ use crate::{
     affinity, bind, constraints,
     draft::Draft,
     filter::{self, FilterReason, Reasons},
+    inherit,
     load::Load,
     slots, start_order,
     volumes::{self, Home, Waiver, defined, sharing, writers},
@@ -67,6 +68,8 @@ pub(crate) fn run(draft: &mut Draft) {
                     await_writer(draft, &task, &writer, &volume);
                     continue;
                 }
+                let source = inherit::source(state, &service, &task, slot_of(&load, &task));
+                inherit::decide(draft, &task, source, node.id);
                 bind::bind(draft, &task, node.id);
                 draft.decide(Command::Assign { task: task.id, node: node.id });
                 load.add(service.id, node);
@@ -118,8 +121,12 @@ fn awaited_move(state: &State, load: &Load, service: &Service, task: &Task) -> O
 
 /// Returns the node of the live task that `task` is going to replace.
 fn predecessor(load: &Load, task: &Task) -> Option<NodeId> {
-    let slot = load.of_service(task.service)?.slots.get(&task.slot)?;
-    slot.iter().filter(|other| other.is_live()).find_map(|other| other.node)
+    slot_of(load, task).iter().filter(|other| other.is_live()).find_map(|other| other.node)
+}
+
+fn slot_of<'a>(load: &'a Load, task: &Task) -> &'a [Arc<Task>] {
+    let slot = load.of_service(task.service).and_then(|own| own.slots.get(&task.slot));
+    slot.map_or(&[], Vec::as_slice)
 }
 
 fn place(
@@ -172,7 +179,8 @@ fn check_home(
     filter::check(state, &service, task, &node)
 }
 
-/// Chooses a suitable node. In this order, it prefers one that the other users of the task's volumes
+/// Chooses a suitable node. In this order, it prefers the one with the files that the task inherits,
+/// one that the other users of the task's volumes
 /// may run on, one that stays within the maximum of replicas, one on which the service does not keep
 /// failing, the one that a rebalance has planned, one with few tasks of the service, one with tasks
 /// that were placed beside the service, one with few tasks, and that of the task's predecessor.
@@ -190,6 +198,14 @@ fn choose(
     let followers = sharing::followers(state, service, task);
     let companions = sharing::companions_node(state, service);
     let places = defined::places(state, service, task.slot);
+    let source = inherit::source(state, service, task, slot_of(load, task));
+    if let Some(node) = source.and_then(|old| slots::node_of(state, old))
+        && planned.is_none()
+        && defined::missing(&places, node.id).is_none()
+        && filter::check(state, service, task, node).is_ok()
+    {
+        return Ok(Arc::clone(node));
+    }
     for (tasks, node) in load.nodes() {
         let barred = followers.iter().filter(|other| !constraints::allows(other, node)).count()
             + usize::from(companions.is_some_and(|id| id != node.id));

@@ -4,6 +4,7 @@ mod affinity;
 mod closed;
 mod copies;
 mod handover;
+mod inherit;
 mod moves;
 mod placing;
 mod plugins;

@@ -111,6 +111,10 @@ impl ServiceService for Api {
             manager.decide_all(name, with_pause).await?;
             (request.service.clone(), manager.view())
         };
+        if request.force && request.keep_files {
+            let service = resolve::service(&state, &id)?;
+            manager.warn(weft_manager_controller::inherit::notices(&state, &service));
+        }
         Ok(Response::new(UpdateServiceResponse { service: Some(changed(&manager, &state, &id)?) }))
     }
 
@@ -248,6 +252,10 @@ pub(super) fn requested_update(
     }
     prepare_ports(state, &mut spec, &service.spec.ports)?;
     spec.force_update = service.spec.force_update + u64::from(request.force);
+    spec.in_project |=
+        request.force && request.keep_files && state.supports(ServiceSpec::PROJECT_LEVEL);
+    let discards_files = spec.in_project && request.force && !request.keep_files;
+    spec.recreated = if discards_files { spec.force_update } else { service.spec.recreated };
     if spec.mode.is_job() && !spec.makes_same_tasks(&service.spec) {
         state.take_newest_secrets(&mut spec);
     }

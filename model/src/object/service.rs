@@ -224,6 +224,12 @@ pub struct Task {
     /// The present [`ServiceSpec::readiness`] of the task's service.
     #[serde(default, skip_serializing_if = "is_default")]
     pub readiness: bool,
+    /// Whether a later task may inherit the files of this one, which must then outlast a power cut.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub keeps_files: bool,
+    /// The first of the tasks whose writable layer and host name this one has. It may have been deleted.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub inherits: Option<TaskId>,
     /// [`ServiceSpec::force_update`] of the task's spec; 0 below [`Task::HANDOVER_LEVEL`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub force_update: u64,

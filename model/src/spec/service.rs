@@ -218,6 +218,9 @@ pub struct ServiceSpec {
     pub in_project: bool,
     /// Incremented to replace all tasks although nothing else has changed.
     pub force_update: u64,
+    /// Value of `force_update` when the files of a project's tasks were last discarded on request.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub recreated: u64,
     #[serde(default, skip_serializing_if = "is_default")]
     pub unused_log: super::UnusedLog,
     /// The container's hosts as a client of Docker's API wrote them, which is how it compares them.
@@ -262,6 +265,7 @@ impl ServiceSpec {
             readiness: false,
             in_project: false,
             force_update: 0,
+            recreated: 0,
             unused_log: super::UnusedLog::default(),
             host_lines: Vec::new(),
             rivals: Default::default(),
@@ -273,6 +277,11 @@ impl ServiceSpec {
     pub fn differs_only_in_deployed(&self, other: &Self) -> bool {
         self.deployed != other.deployed
             && *other == Self { deployed: other.deployed.clone(), ..self.clone() }
+    }
+
+    /// Returns whether a restarted task keeps its files. Each run of a schedule starts afresh.
+    pub fn keeps_files(&self) -> bool {
+        self.in_project && self.schedule.is_none()
     }
 
     /// Returns whether both specs lead to the same tasks.
@@ -302,6 +311,7 @@ impl ServiceSpec {
             max_errors_ppm: _,
             readiness: _,
             in_project: _,
+            recreated: _,
             unused_log: _,
             host_lines: _,
             rivals: _,

@@ -30,7 +30,7 @@ fn fields(old: &ServiceSpec, new: &ServiceSpec) -> String {
     let outer = changed!(old, new, ServiceSpec:
         labels registry_auth schedule networks endpoint_mode ports routes drain_timeout named_ports prefer_near rules restart
         placement reservations rollback update max_errors_ppm readiness in_project force_update;
-        name container mode unused_log host_lines rivals deployed);
+        name container mode unused_log host_lines rivals deployed recreated);
     let image = (&old.container.image, &old.container.image_pin)
         != (&new.container.image, &new.container.image_pin);
     let others = [image.then_some("image"), (old.mode != new.mode).then_some("replicas")];

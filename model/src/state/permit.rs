@@ -167,6 +167,7 @@ impl<'a> Judge<'a> {
             readiness: _,
             in_project: _,
             force_update: _,
+            recreated: _,
             unused_log: _,
             host_lines: _,
             rivals: _,

@@ -57,6 +57,8 @@ impl State {
             prepared: false,
             unconfirmed: false,
             readiness: service.spec.readiness,
+            keeps_files: service.spec.keeps_files(),
+            inherits: None,
             force_update: match self.level >= Task::HANDOVER_LEVEL {
                 true => service.spec.force_update,
                 false => 0,
@@ -103,11 +105,15 @@ impl State {
 
     /// Returns whether a new task of `spec` would be the same as `task`, apart from its node.
     pub fn has_spec(&self, task: &Task, spec: &ServiceSpec) -> bool {
+        task.force_update == spec.force_update && self.has_settings(task, spec)
+    }
+
+    /// Like [`Self::has_spec`], but a forced update makes no difference.
+    pub fn has_settings(&self, task: &Task, spec: &ServiceSpec) -> bool {
         *task.container == spec.container
             && self.task_networks(spec).is_ok_and(|networks| *task.networks == networks)
             && *task.ports == spec.ports
             && task.reservations == spec.reservations
-            && task.force_update == spec.force_update
     }
 
     pub(super) fn attach(

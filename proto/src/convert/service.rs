@@ -52,6 +52,7 @@ pub fn spec(spec: &ServiceSpec) -> v1::ServiceSpec {
         registry_auth: _,
         // Only the managers use these.
         force_update: _,
+        recreated: _,
         deployed: _,
     } = spec;
     let host = v1::NetworkAttachmentSpec { network: HOST.to_owned(), aliases: Vec::new() };
@@ -180,6 +181,7 @@ pub fn spec_of<E: From<Invalid>>(
         readiness: readiness.unwrap_or(*in_project),
         in_project: *in_project,
         force_update: 0,
+        recreated: 0,
         unused_log: unused_log::of(wire),
         host_lines: host_lines.clone(),
         rivals: Default::default(),

@@ -65,7 +65,7 @@ impl Host {
     /// is empty. Network objects are not included.
     pub fn left_of_containers(&self) -> Vec<String> {
         let mut left = self.container_cgroups();
-        for below in ["containers", "staged", "local/etc", "local/netns"] {
+        for below in ["containers", "shared-layers", "staged", "local/etc", "local/netns"] {
             left.extend(entries(&self.state_dir().join(below)));
         }
         left.extend(entries(&self.run_dir().join("containers")));

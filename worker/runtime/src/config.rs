@@ -70,6 +70,9 @@ pub struct ContainerConfig {
     /// Otherwise its end waits for a sync of the whole file system.
     #[serde(default)]
     pub volatile: bool,
+    /// The container whose writable layer this one continues, even after the removal of that container.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inherits: Option<ContainerId>,
     /// Contents of the files that Weft writes in /etc.
     pub resolv_conf: String,
     pub hosts: String,
@@ -103,6 +106,7 @@ impl ContainerConfig {
             spec: spec.clone(),
             env_in_run_dir: false,
             volatile: false,
+            inherits: None,
             resolv_conf: String::new(),
             hosts: String::new(),
             network: NetNamespace::Own,
@@ -111,6 +115,11 @@ impl ContainerConfig {
             plugin: None,
             apparmor: String::new(),
         }
+    }
+
+    /// Returns the first container that had this one's writable layer.
+    pub fn layer_id(&self) -> &ContainerId {
+        self.inherits.as_ref().unwrap_or(&self.id)
     }
 
     pub(super) fn allows_all_devices(&self) -> bool {
@@ -129,8 +138,8 @@ impl ContainerConfig {
     /// Returns the name that the container's kernel reports.
     pub fn effective_hostname(&self) -> &str {
         if self.spec.hostname.is_empty() {
-            let end = self.id.as_str().len().min(12);
-            &self.id.as_str()[..end]
+            let id = self.layer_id().as_str();
+            &id[..id.len().min(12)]
         } else {
             &self.spec.hostname
         }

@@ -99,6 +99,11 @@ impl Layout {
         self.state.join("log")
     }
 
+    /// The writable layer on disk, unless the container shares one.
+    pub fn upper(&self) -> PathBuf {
+        self.state.join("upper")
+    }
+
     /// Mount point of a writable layer in memory, in the helper's namespace.
     pub fn memory(&self) -> PathBuf {
         self.run.join("memory")

@@ -63,6 +63,7 @@ mod remount;
 mod rootfs;
 mod seccomp;
 mod secrets;
+mod shared_layer;
 mod shim;
 mod spec;
 mod status;

@@ -14,7 +14,7 @@ use super::rootfs::Layer;
 use super::stored::StoredContainer;
 use super::{
     ContainerConfig, ContainerId, Error, Missing, Mount, capabilities, devices, mounts, namespaces,
-    rootfs, spec,
+    rootfs, shared_layer, spec,
 };
 use super::{
     cgroup::{self, Parents},
@@ -49,6 +49,9 @@ pub(super) fn prepare(
     write_etc(config, layout)?;
     crate::failpoint!("container.create.etc");
     layer.create_on_disk(&kept.image, layout)?;
+    if let (Layer::Disk, Some(first)) = (layer, &config.inherits) {
+        shared_layer::join(layout, first)?;
+    }
     crate::failpoint!("container.create.layer");
     create_volumes(config, layout)?;
     create_run_dir(&mut kept, layout, parents, protected)?;
@@ -309,6 +312,7 @@ pub(super) fn kill_leftovers(layout: &Layout) -> Result<(), Error> {
 /// Removes cgroups and directories. The configuration is removed last, in one step.
 pub(super) fn clean(layout: &Layout, parents: &Parents) -> Result<(), Error> {
     unload(layout, parents)?;
+    shared_layer::leave(layout)?;
     crate::failpoint!("container.remove.run");
     let Some(name) = layout.state.file_name() else { return Ok(()) };
     let going = layout.state.with_file_name(format!("{REMOVING}{}", name.to_string_lossy()));

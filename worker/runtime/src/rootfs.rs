@@ -95,7 +95,10 @@ impl Layer {
     }
 
     pub(crate) fn upper(self, layout: &Layout) -> PathBuf {
-        self.base(layout).join("upper")
+        match self {
+            Self::Disk => crate::shared_layer::path(layout).unwrap_or_else(|| layout.upper()),
+            Self::Memory => layout.memory().join("upper"),
+        }
     }
 
     fn work(self, layout: &Layout) -> PathBuf {

@@ -63,7 +63,7 @@ impl Draft {
         }
         self.check_size()?;
         let before = self.state.clone();
-        self.services(&specs, &request.left_out, ids)?;
+        self.services(&specs, request, ids)?;
         self.stage(&before, request)?;
         let mut terms = route_certificates::terms(&before);
         let mut firewalls = routes::firewalls(&before);
@@ -233,10 +233,10 @@ impl Draft {
     fn services(
         &mut self,
         all: &[v1::ServiceSpec],
-        left_out: &[String],
+        request: &v1::DeployStackRequest,
         ids: &mut dyn IdSource,
     ) -> Result<(), Status> {
-        let in_file = all.iter().map(|wire| &wire.name).chain(left_out).collect();
+        let in_file = all.iter().map(|wire| &wire.name).chain(&request.left_out).collect();
         let source = services::Source::File(&in_file);
         let mut all: Vec<_> = all.iter().collect();
         // Given addresses and ports come before those that are chosen.
@@ -246,17 +246,19 @@ impl Draft {
                 wire.ports.iter().any(|port| port.published_port == 0),
             )
         });
+        let mut deploy = |wire: &v1::ServiceSpec| {
+            self.service(wire, source, request.recreate.contains(&wire.name), ids)
+        };
         // A service gets a second try, because a later one may give up the port that it needs.
-        all.retain(|wire| self.service(wire, source, ids).is_err());
-        all.iter().try_for_each(|wire| {
-            self.service(wire, source, ids).map_err(about("service", &wire.name))
-        })
+        all.retain(|wire| deploy(wire).is_err());
+        all.iter().try_for_each(|wire| deploy(wire).map_err(about("service", &wire.name)))
     }
 
     fn service(
         &mut self,
         wire: &v1::ServiceSpec,
         source: services::Source<'_>,
+        force: bool,
         ids: &mut dyn IdSource,
     ) -> Result<(), Status> {
         let present =
@@ -266,7 +268,7 @@ impl Draft {
             return self.apply(command, change(Create, "service", &wire.name));
         };
         check_owner(&present.spec.labels, &wire.labels, "choose another name")?;
-        let request = replacement(&present, wire.clone());
+        let request = v1::UpdateServiceRequest { force, ..replacement(&present, wire.clone()) };
         let mut command = services::requested_update(&self.state, &present, &request, source)?;
         let mut change = change(Update, "service", &wire.name);
         if let Command::UpdateService { spec, kind, .. } = &mut command {

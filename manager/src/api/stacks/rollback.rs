@@ -120,6 +120,7 @@ impl Draft {
         };
         super::deploy::check_owner(&present.spec.labels, &spec.labels, "remove it first")?;
         spec.force_update = present.spec.force_update;
+        spec.recreated = present.spec.recreated;
         // The releases of 0.4.0 do not say that they are of a project.
         if present.spec.in_project && !spec.in_project {
             spec.in_project = true;

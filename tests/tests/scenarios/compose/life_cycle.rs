@@ -30,3 +30,38 @@ services:
     sh(&lab, "weft compose up").ok();
     assert_eq!(sh(&lab, "weft compose ps -aq").ok().lines().count(), 3);
 }
+
+#[test]
+fn container_keeps_its_files_until_it_is_recreated() {
+    let lab = project(
+        "compose-restart",
+        "
+services:
+  db: *base
+  app:
+    <<: *base
+    depends_on: [db]
+    deploy: {restart_policy: {condition: any, delay: 100ms}, update_config: {monitor: 100ms}}
+",
+    );
+    sh(&lab, "weft compose up; weft compose exec db touch /mark").ok();
+    sh(&lab, "weft compose exec app sh -c 'hostname >/mark; touch /data/mark'").ok();
+    let first = sh(&lab, "weft compose ps -q app").ok();
+    let is_same = "weft compose exec app sh -c 'hostname | cmp - /mark'";
+    for step in ["weft compose restart", "weft kill $(weft compose ps -q app)"] {
+        let before = sh(&lab, "weft compose ps -q app").ok();
+        sh(&lab, step).ok();
+        until_ok(&lab, &format!("test $(weft compose ps -q app) != {before}; {is_same}"));
+    }
+    let hostname = sh(&lab, "weft compose exec app hostname").ok();
+    until_ok(&lab, &format!("weft compose exec db ping -c1 -W1 {hostname}"));
+    sh(&lab, &format!("weft cp compose.yaml {first}:/")).refused(1, &["in use by container"]);
+    sh(&lab, &format!("weft rm $(weft ps -aq --filter status=exited); {is_same}")).ok();
+
+    sh(&lab, "weft compose up --force-recreate app; weft compose exec db ls /mark").ok();
+    sh(&lab, "weft compose exec app sh -c 'test ! -e /mark && test -e /data/mark'").ok();
+
+    sh(&lab, "weft compose down").ok();
+    let layers = lab.host(1).state_dir().join("shared-layers");
+    until_ok(&lab, &format!("rmdir {}", layers.display()));
+}

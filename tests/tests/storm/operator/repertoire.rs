@@ -93,7 +93,10 @@ const STACKS: Lines = &[
         1,
         "{$compose down {|web|--remove-orphans}|edit release $part stop-first}; $compose up --remove-orphans $wait",
     ),
-    (1, "$compose {restart|exec $wait web true|run --entrypoint true web|cp stack.yml web:/}"),
+    (
+        1,
+        "$compose {restart|up --force-recreate|exec $wait web true|run --entrypoint true web|cp stack.yml web:/}",
+    ),
     (
         2,
         "edit {release $part stop-first|rename $part}; $deploy; weft stack rollback $wait shop {|--keep-restrictions|1}",

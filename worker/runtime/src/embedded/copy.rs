@@ -7,7 +7,9 @@ use tokio::sync::OwnedMutexGuard;
 
 use super::Embedded;
 use crate::helper::copy::{CopyAction, EXIT_MISSING, Request};
-use crate::{ContainerConfig, ContainerId, Error, layout::Layout, make, pid, rootfs::Layer};
+use crate::{
+    ContainerConfig, ContainerId, Error, layout::Layout, make, pid, rootfs::Layer, shared_layer,
+};
 
 /// A copy in progress. Dropping it ends the copy.
 pub struct Copying {
@@ -44,11 +46,14 @@ impl Embedded {
         path: String,
         volumes: impl AsRef<ContainerId> + Send + Sync + 'static,
     ) -> Result<Copying, Error> {
-        let guard = self.inner.layer_locks.lock(&config.id).await;
+        let guard = self.inner.layer_locks.lock(config.layer_id()).await;
         let layout = self.layout(&config.id);
         let pid = pid::running_pid(&layout);
         let Layout { run, state } = self
             .blocking(move |inner| {
+                if let Some(reason) = shared_layer::obstacle(&layout)? {
+                    return Err(Error::NotCopied { reason });
+                }
                 let staged = layout.staged();
                 if !staged.config().exists() {
                     if layout.config().exists() {

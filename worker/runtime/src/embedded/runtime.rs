@@ -21,7 +21,7 @@ use crate::{
     AttachConfig, AttachSession, ContainerConfig, ContainerId, Created, DnsSockets, Ended, Error,
     EtcFile, ExecConfig, ExecSession, Exit, Found, HostPort, LogQuery, LogStream, NetNamespace,
     Phase, Runtime, Status, apparmor, attach, cgroup, exec, log_driver, logs, make, pid, publish,
-    rootfs, secrets::Offer, shim::Shim, stored::StoredContainer,
+    rootfs, secrets::Offer, shared_layer, shim::Shim, stored::StoredContainer,
 };
 
 /// How long a process may take to exit after SIGKILL.
@@ -122,7 +122,14 @@ impl Runtime for Embedded {
         let kept = self.kept(id)?;
         crate::failpoint!("container.start.begun");
         let _volumes = self.inner.volume_locks.share(&kept.config.spec.mounts).await;
-        let _layer = self.inner.layer_locks.lock(id).await;
+        let _layer = self.inner.layer_locks.lock(kept.config.layer_id()).await;
+        if let Some(reason) = shared_layer::obstacle(&layout)? {
+            return Err(Error::NotStarted {
+                id: id.clone(),
+                exit_code: crate::EXIT_NOT_STARTED,
+                reason,
+            });
+        }
         copy::take_staged(&layout)?;
         let oom = kept.applied.oom_file.map_or_else(Vec::new, |p| p.into_os_string().into_vec());
         let mut shim = Shim::connect(id, &layout).await?;

@@ -34,7 +34,8 @@ pub(super) fn config(
     config.name = task.container_name();
     // A task never runs twice, and its environment may contain passwords.
     config.env_in_run_dir = true;
-    config.volatile = true;
+    config.volatile = !task.keeps_files;
+    config.inherits = task.inherits.map(container_id);
     if task.container.host_network {
         config.network = NetNamespace::Host;
         if config.spec.hostname.is_empty() {

@@ -174,6 +174,18 @@ impl TaskOwner<'_> {
         netns.ok_or_else(|| Abort::failed(format!("service {service} does not run on this node")))
     }
 
+    /// Chooses the image below the inherited files, since its name may stand for another one by now.
+    async fn inherit_image(&mut self) -> Result<(), Abort> {
+        let Some(first) = self.task.inherits.map(make::container_id) else { return Ok(()) };
+        tracing::info!(task = %self.task.id.short(), container = %first, "the task inherits the files of a container");
+        let configs = self.driver.context.runtime.configs().await?;
+        let earlier = configs.into_iter().find(|config| *config.layer_id() == first);
+        if let Some(Image::Layers { id, .. }) = earlier.map(|config| config.image) {
+            Arc::make_mut(&mut self.task.container).image_id = id;
+        }
+        Ok(())
+    }
+
     /// Merges the spec with its image, which is pulled if it is missing.
     async fn merge_image(&mut self) -> Result<Prepared, Abort> {
         let (context, reports, task) = (&self.driver.context, self.reports, self.task.clone());
@@ -294,6 +306,7 @@ impl Owner for TaskOwner<'_> {
         if !self.is_wanted() {
             return Err(Abort::Cancelled);
         }
+        self.inherit_image().await?;
         let prepared = self.merge_image().await?;
         self.volumes.extend(volumes::anonymous(&prepared.spec.mounts));
         self.task.container = Arc::new(prepared.spec.clone());

@@ -129,7 +129,7 @@ fn check_no_profile_is_lost(deployment: &Deployment, present: &[&v1::ServiceSpec
 
 /// Scales the services, and drops those that the command does not ask for.
 fn select(project: &str, args: &UpArgs, alone: &[String], deployment: &mut Deployment) -> Result {
-    let v1::DeployStackRequest { services, secrets, .. } = &mut deployment.request;
+    let v1::DeployStackRequest { services, secrets, recreate, .. } = &mut deployment.request;
     let position = |all: &[v1::ServiceSpec], key: &str| {
         let missing = || no_such_service(WHAT, key);
         all.iter().position(|it| it.name == compose_name(project, key)).ok_or_else(missing)
@@ -144,6 +144,12 @@ fn select(project: &str, args: &UpArgs, alone: &[String], deployment: &mut Deplo
     }
     let named = args.services.iter().map(|key| Ok(services[position(services, key)?].name.clone()));
     let named: BTreeSet<_> = named.collect::<Result<_>>()?;
+    if args.force_recreate {
+        // For a scheduled job, it would mean a run.
+        let all =
+            services.iter().filter(|spec| spec.schedule.is_none()).map(|spec| spec.name.clone());
+        recreate.extend(all.filter(|name| named.is_empty() || named.contains(name)));
+    }
     if !named.is_empty() {
         let wanted =
             if args.no_deps { named } else { defaults::with_dependencies(services, named) };
