@@ -8,6 +8,8 @@ pub const NAMESPACE: &str = "com.docker.stack.namespace";
 pub const IMAGE: &str = "com.docker.stack.image";
 /// Services that start before this one: `NAME[:CONDITION],...`, with the conditions of Compose.
 pub const DEPENDS_ON: &str = "weft.depends-on";
+/// Marks a volume that has no name in its Compose file.
+pub const UNNAMED: &str = "weft.compose.unnamed";
 
 /// State of another service that a new service waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

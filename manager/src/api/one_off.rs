@@ -88,6 +88,12 @@ fn container_of(
     spec.env.retain(|old| env.iter().all(|new| new.split('=').next() != old.split('=').next()));
     spec.env.extend(env.iter().map(|pair| stack::literal(pair)));
     for mount in &mut spec.mounts {
+        // It belongs to one container. The command could be a second database on the same files.
+        if let Mount::Volume { name, labels, .. } = mount
+            && labels.remove(stack::UNNAMED).is_some()
+        {
+            name.clear();
+        }
         if let Mount::Volume { name: source, .. } | Mount::Bind { source, .. } = mount
             && let Some(expanded) = templates::in_slot(source, service, 1)
         {

@@ -65,3 +65,20 @@ services:
     let layers = lab.host(1).state_dir().join("shared-layers");
     until_ok(&lab, &format!("rmdir {}", layers.display()));
 }
+
+#[test]
+fn one_off_command_shares_only_the_named_volumes() {
+    let lab = project(
+        "compose-run",
+        "
+services:
+  db: {<<: *base, volumes: [/scratch, 'named:/named']}
+volumes: {named: }
+",
+    );
+    sh(&lab, "weft compose up; weft compose exec db touch /data/mark /scratch/mark /named/mark")
+        .ok();
+    let found = sh(&lab, "weft compose run db find /data /scratch /named -name mark").ok();
+    assert_eq!(found, "/named/mark");
+    until_ok(&lab, "test $(weft volume ls -q | wc -l) = 3");
+}

@@ -9,7 +9,7 @@ use weft_client::{Client, call};
 use weft_docker_types::json::service::{is_job, replicas};
 use weft_model::{
     spec::{ROOTFS, SHARED_LABEL},
-    stack,
+    stack::{self, UNNAMED},
 };
 use weft_proto::v1;
 
@@ -19,8 +19,6 @@ use crate::{
     error::{CliError, Result},
 };
 
-/// Label of a volume that has no name in the file.
-pub(super) const UNNAMED: &str = "weft.compose.unnamed";
 /// End of the name of a volume that each replica has for itself.
 pub(super) const SLOT: &str = ".{{.Task.Slot}}";
 /// Label of a service with the node that stands for the host of Compose.

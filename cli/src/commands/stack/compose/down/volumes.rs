@@ -17,7 +17,7 @@ use crate::{
         notices::{self, print_notices, warn},
         service,
         stack::compose::{
-            defaults::{SLOT, UNNAMED, mounts_of},
+            defaults::{SLOT, mounts_of},
             mounts::{DIRECTORY, owner_of},
             project::Project,
         },
@@ -52,7 +52,7 @@ impl Choice<'_> {
             return Some(false);
         }
         let is_whole = matches!(self.selection, Selection::Whole) && self.named.is_empty();
-        if !volume.labels.contains_key(UNNAMED) {
+        if !volume.labels.contains_key(stack::UNNAMED) {
             let mut declared = self.project.own_volumes().into_iter();
             return Some(
                 declared
