@@ -179,8 +179,9 @@ fn check_home(
     filter::check(state, &service, task, &node)
 }
 
-/// Chooses a suitable node. In this order, it prefers the one with the files that the task inherits,
-/// one that the other users of the task's volumes
+/// Chooses a suitable node. Outside of a rebalance, the one with the files that the task inherits wins.
+///
+/// Among the others it prefers, in this order, one that the other users of the task's volumes
 /// may run on, one that stays within the maximum of replicas, one on which the service does not keep
 /// failing, the one that a rebalance has planned, one with few tasks of the service, one with tasks
 /// that were placed beside the service, one with few tasks, and that of the task's predecessor.

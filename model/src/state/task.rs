@@ -316,7 +316,6 @@ impl State {
         let now = self.now;
         self.change_task(id, |task| {
             task.status.state = state;
-
             task.status.since = now;
             task.status.message = message.to_owned();
         });
