@@ -185,7 +185,7 @@ const VOLUME_USE: Shape = Object(&[
     ("nocopy", Boolean),
     ("labels", PAIRS),
     ("x-weft-scope", Choice("cluster node")),
-    ("subpath", Refused("use a volume of its own for the directory")),
+    ("subpath", Text),
 ]);
 
 const DEPLOY: Shape = Object(&[

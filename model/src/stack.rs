@@ -11,6 +11,29 @@ pub const DEPENDS_ON: &str = "weft.depends-on";
 /// Marks a volume that has no name in its Compose file.
 pub const UNNAMED: &str = "weft.compose.unnamed";
 
+/// Owner and mode of the directory of a project that an empty volume stands for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FirstOwner {
+    pub user: u32,
+    pub group: u32,
+    pub mode: u32,
+}
+
+impl FirstOwner {
+    /// Label of a mount: `USER:GROUP:MODE`, in numbers.
+    pub const LABEL: &str = "weft.compose.owner";
+
+    pub fn of(labels: &BTreeMap<String, String>) -> Option<Self> {
+        let mut parts = labels.get(Self::LABEL)?.split(':');
+        let mut number = |radix| u32::from_str_radix(parts.next()?, radix).ok();
+        Some(Self { user: number(10)?, group: number(10)?, mode: number(8)? })
+    }
+
+    pub fn to_label(self) -> String {
+        format!("{}:{}:{:o}", self.user, self.group, self.mode)
+    }
+}
+
 /// State of another service that a new service waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Condition {

@@ -30,6 +30,7 @@ impl Converter<'_> {
             tmpfs_size: options.parse_key("size", values::bytes)?.unwrap_or(0),
             tmpfs_mode: options.parse_key("mode", values::mount::mode)?.unwrap_or(0),
             volume_nocopy: options.flag("nocopy"),
+            volume_subpath: options.text_of("subpath").to_owned(),
             volume_labels: pairs(options, "labels"),
             volume_scope: options.parse_key(SCOPE, values::mount::scope)?.unwrap_or_default(),
             // The definition of a volume has these.

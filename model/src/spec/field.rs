@@ -111,6 +111,7 @@ fields! {
     MountSource: Setting("mount source"),
     MountTarget: Setting("mount target"),
     MountScope: Setting("mount scope"),
+    MountSubpath: Setting("mount volume-subpath"),
     MountPropagation: Setting("mount bind-propagation"),
     TmpfsSize: Setting("mount tmpfs-size"),
     TmpfsMode: Setting("mount tmpfs-mode"),

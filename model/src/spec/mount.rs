@@ -72,6 +72,9 @@ pub enum Mount {
         /// Do not copy the image's files into an empty volume.
         #[serde(default, skip_serializing_if = "is_default")]
         nocopy: bool,
+        /// Part of the volume to mount, as a relative path; empty: all of it.
+        #[serde(default, skip_serializing_if = "is_default")]
+        subpath: String,
         /// Options of mount(8) for a volume that does not exist yet: `type`, `device`, `o`.
         #[serde(default, skip_serializing_if = "is_default")]
         options: BTreeMap<String, String>,
@@ -168,6 +171,17 @@ impl Mount {
             Self::Tmpfs { mode: Some(mode), .. } if *mode == 0 || *mode > MODE_MAX => {
                 let reason = format!("must be from 1 to {MODE_MAX:o}, octal");
                 Err(Invalid::new(Field::TmpfsMode, format!("{mode:o}"), reason))
+            }
+            Self::Volume { subpath, .. }
+                if subpath.starts_with('/')
+                    || subpath.contains('\0')
+                    || subpath.split('/').any(|part| part == "..") =>
+            {
+                Err(Invalid::new(
+                    Field::MountSubpath,
+                    subpath,
+                    "must be a relative path inside the volume",
+                ))
             }
             // Templates are expanded for each task; the node checks the result.
             Self::Volume { name, .. } if !name.is_empty() && !name.contains("{{") => {

@@ -150,6 +150,7 @@ fn of_mount(mount: &Mount) -> Option<&'static str> {
             target: _,
             access: _,
             nocopy: _,
+            subpath: _,
             scope: _,
         } => first(&[(
             !options.is_empty() || !driver.is_empty() || labels.contains_key("weft.volume-driver"),

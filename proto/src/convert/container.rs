@@ -365,13 +365,14 @@ pub fn mount(mount: &Mount) -> v1::Mount {
             read_only: options.iter().any(|it| it == "ro"),
             ..v1::Mount::default()
         },
-        Mount::Volume { name, target, access, nocopy, options, labels, driver, scope } => {
+        Mount::Volume { name, target, access, nocopy, subpath, options, labels, driver, scope } => {
             v1::Mount {
                 r#type: "volume".to_owned(),
                 source: name.clone(),
                 target: target.clone(),
                 read_only: *access == Access::ReadOnly,
                 volume_nocopy: *nocopy,
+                volume_subpath: subpath.clone(),
                 volume_options: value::map(options.clone()),
                 volume_labels: value::map(labels.clone()),
                 volume_driver: driver.clone(),
@@ -397,6 +398,7 @@ fn mount_of(wire: &v1::Mount) -> Result<Mount, Invalid> {
         tmpfs_mode,
         tmpfs_options,
         volume_nocopy,
+        volume_subpath,
         volume_options,
         volume_labels: mut labels,
         volume_driver,
@@ -421,6 +423,7 @@ fn mount_of(wire: &v1::Mount) -> Result<Mount, Invalid> {
             target,
             access,
             nocopy: volume_nocopy,
+            subpath: volume_subpath,
             options: volume_options,
             scope: scope_of(&labels.remove(SCOPE_LABEL).unwrap_or(volume_scope))?,
             labels,

@@ -141,6 +141,7 @@ pub(super) fn path(field: &Field) -> String {
         | F::SeccompProfileSize
         | F::ApparmorProfile
         | F::MountScope
+        | F::MountSubpath
         | F::MountPropagation
         | F::TmpfsOption
         | F::MountCount

@@ -61,6 +61,11 @@ impl Layout {
         self.run.join("root")
     }
 
+    /// Mount point of the part of a volume that the container's mount at `position` shows.
+    pub fn subpath(&self, position: usize) -> PathBuf {
+        self.run.join(format!("subpath-{position}"))
+    }
+
     /// Bind mount of one of the container's cgroups of version 1. Not named after the controller
     /// alone: the library would mistake such a mount point for the whole hierarchy.
     pub fn cgroup(&self, controller: &str) -> PathBuf {

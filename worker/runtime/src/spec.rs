@@ -182,7 +182,9 @@ pub(super) fn own_mounts(config: &ContainerConfig, layout: &Layout) -> Vec<Bundl
         ));
     }
     let volumes = Volumes::new(layout.node_state());
-    for mount in config.cdi.mounts.iter().chain(&config.spec.mounts) {
+    for (position, mount) in
+        config.cdi.mounts.iter().enumerate().chain(config.spec.mounts.iter().enumerate())
+    {
         let propagation = if is_slave(mount) { "rslave" } else { "rprivate" };
         let target = PathBuf::from(mount.target());
         let bind = |source: &Path, access: &Access| {
@@ -194,6 +196,9 @@ pub(super) fn own_mounts(config: &ContainerConfig, layout: &Layout) -> Vec<Bundl
         };
         out.push(match mount {
             Mount::Bind { source, access, .. } => bind(Path::new(source), access),
+            Mount::Volume { subpath, access, .. } if !subpath.is_empty() => {
+                bind(&layout.subpath(position), access)
+            }
             Mount::Volume { name, access, .. } => bind(&volumes.data(name), access),
             Mount::Tmpfs { size, mode, options: given, .. } => {
                 let mode = format!("mode={:o}", mode.unwrap_or(0o1777));

@@ -43,6 +43,7 @@ pub(super) fn merge(
                 target,
                 access: Access::ReadWrite,
                 nocopy: false,
+                subpath: String::new(),
                 options: Default::default(),
                 labels: Default::default(),
                 driver: String::new(),

@@ -29,7 +29,7 @@ pub const COMMON_FLAGS: &str = "
     --health-cmd=true --health-interval=1s --health-timeout=2s --health-start-period=3s
     --health-start-interval=4s --health-retries=5
     --secret=src=key,dst=k,uid=1,gid=2,mode=440 --config=src=page,dst=/p,uid=3,gid=4,mode=400
-    --mount=src=data,dst=/data,volume-nocopy,volume-opt=o=1,volume-label=l=2,volume-driver=acme,scope=node";
+    --mount=src=data,dst=/data,volume-nocopy,volume-subpath=part,volume-opt=o=1,volume-label=l=2,volume-driver=acme,scope=node";
 
 pub const RUN_FLAGS: [&str; 2] = [
     "--label=role=web --interactive --group-add=audio --stop-timeout=30 --shm-size=2m
@@ -116,7 +116,7 @@ services:
     volumes:
       - {type: bind, source: /srv, target: /srv, read_only: true,
          bind: {propagation: rslave, create_host_path: true}}
-      - data:/data:nocopy
+      - {type: volume, source: data, target: /data, volume: {nocopy: true, subpath: part}}
     tmpfs: ['/run:size=1m,mode=700,exec']
     networks: {back: {aliases: [www]}}
     ports:
@@ -281,6 +281,7 @@ fn mounts() -> Vec<Mount> {
             target: "/data".into(),
             access: Access::ReadWrite,
             nocopy: true,
+            subpath: String::new(),
             options: pair("o", "1"),
             labels: pair("l", "2"),
             driver: "acme".into(),
@@ -295,7 +296,17 @@ fn other_mounts() -> Vec<Mount> {
     let (options, labels, driver, scope) = Default::default();
     let (name, target, access) = ("cache".into(), "/cache".into(), Access::ReadWrite);
     vec![
-        Mount::Volume { name, target, access, nocopy: true, options, labels, driver, scope },
+        Mount::Volume {
+            name,
+            target,
+            access,
+            nocopy: true,
+            subpath: "part".into(),
+            options,
+            labels,
+            driver,
+            scope,
+        },
         Mount::Tmpfs { target: "/tmp".into(), size: None, mode: None, options: list("ro") },
     ]
 }

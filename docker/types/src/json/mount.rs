@@ -58,6 +58,7 @@ impl Mount {
             tmpfs_mode,
             tmpfs_options,
             volume_nocopy: no_copy,
+            volume_subpath: subpath,
             volume_labels: mut labels,
             volume_driver,
             volume_options: options,
@@ -69,7 +70,7 @@ impl Mount {
             }
             let name = if volume_driver.is_empty() { "local".into() } else { volume_driver };
             let driver = Driver { name, options };
-            VolumeOptions { no_copy, labels, driver, subpath: String::new() }
+            VolumeOptions { no_copy, labels, driver, subpath }
         });
         let split = |option: &String| option.splitn(2, '=').map(String::from).collect();
         let tmpfs = (kind == "tmpfs").then(|| TmpfsOptions {
@@ -96,7 +97,6 @@ impl Mount {
         let VolumeOptions { no_copy, labels, driver: Driver { name, options }, subpath } = volume;
         let TmpfsOptions { size_bytes, mode, options: tmpfs_options } = tmpfs;
         let driver = report.parsed("VolumeOptions.DriverConfig.Name", &name, values::mount::plugin);
-        report.unsupported("VolumeOptions.Subpath", subpath);
         v1::Mount {
             r#type: kind,
             source,
@@ -108,6 +108,7 @@ impl Mount {
             tmpfs_mode: mode.unwrap_or(0),
             tmpfs_options: tmpfs_options.iter().map(|option| option.join("=")).collect(),
             volume_nocopy: no_copy,
+            volume_subpath: subpath,
             volume_labels: labels,
             volume_driver: driver.unwrap_or_default(),
             volume_options: options,

@@ -65,6 +65,7 @@ pub fn mount(text: &str) -> Result<v1::Mount, ValueError> {
             "tmpfs-size" => mount.tmpfs_size = bytes(value)?,
             "tmpfs-mode" => mount.tmpfs_mode = mode(value)?,
             "volume-nocopy" => mount.volume_nocopy = boolean(value)?,
+            "volume-subpath" => mount.volume_subpath = value.into(),
             "volume-label" => mount.volume_labels.extend([label(value)?]),
             "volume-opt" => mount.volume_options.extend([option(value)?]),
             "volume-driver" => mount.volume_driver = plugin(value)?,

@@ -23,6 +23,7 @@ pub(super) fn volume(name: &str) -> Mount {
         target: format!("/{name}"),
         access: Access::ReadWrite,
         nocopy: false,
+        subpath: String::new(),
         options: [].into(),
         labels: [].into(),
         driver: String::new(),

@@ -145,9 +145,17 @@ pub fn twins<'a>(
                     && is_single(other)
                     && written(&other.spec.container).any(|it| it == mount)
                     && program(other) == program(service)
+                    && subpath_at(other, mount.1) == subpath_at(service, mount.1)
                     && !super::sharing::is_apart(state, &service.spec, &other.spec)
             });
             others.map(move |other| (&**other, mount.0))
         },
     )
+}
+
+fn subpath_at<'a>(service: &'a Service, place: &str) -> Option<&'a String> {
+    service.spec.container.mounts.iter().find_map(|mount| match mount {
+        Mount::Volume { target, subpath, .. } if target == place => Some(subpath),
+        _ => None,
+    })
 }

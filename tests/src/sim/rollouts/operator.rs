@@ -102,6 +102,7 @@ impl World {
                     target: "/data".to_owned(),
                     access: Access::ReadWrite,
                     nocopy: false,
+                    subpath: String::new(),
                     options: [].into(),
                     labels: [].into(),
                     driver: String::new(),

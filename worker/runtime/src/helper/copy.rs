@@ -111,6 +111,7 @@ fn mount_stopped(request: &Request, layout: &Layout) -> Result<(), Error> {
         &root,
         None,
     )?;
+    super::subpaths::provide(&config.spec.mounts, layout)?;
     // They exist only while the container runs.
     config.spec.secrets.clear();
     mounts::make_all(&root, &spec::own_mounts(&config, layout))?;

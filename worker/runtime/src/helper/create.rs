@@ -75,6 +75,7 @@ fn create(layout: &Layout, network: Option<&Path>) -> Result<i32, Refused> {
     let node_volumes = Volumes::new(layout.node_state());
     volumes::provide(&config.id, &config.spec.mounts, &node_volumes, &layout.root(), network)
         .map_err(refused)?;
+    super::subpaths::provide(&config.spec.mounts, layout).map_err(refused)?;
     let identity = user::find_in(&layout.root(), &config.spec.user, &config.groups())
         .map_err(|e| Refused { code: NOT_EXECUTABLE, reason: e.to_string() })?;
     chown_stdio(&identity);

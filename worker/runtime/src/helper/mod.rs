@@ -21,6 +21,7 @@ mod interpreter;
 mod process;
 mod supervise;
 mod terminal;
+mod subpaths;
 mod tmpfs;
 mod user;
 pub(super) mod volumes;

@@ -1,11 +1,12 @@
 //! Volumes of a container: mounted here if they have a file system of their own, and filled from the
 //! image if they are empty.
 
-use std::collections::BTreeSet;
-use std::fs::File;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File, Permissions};
 use std::io;
 use std::net::{IpAddr, ToSocketAddrs};
 use std::os::fd::AsRawFd;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
 use std::path::Path;
 
 use libcontainer::oci_spec::runtime::Mount as BundleMount;
@@ -14,6 +15,7 @@ use nix::mount::{MsFlags, mount as mount_at};
 use nix::sched::{CloneFlags, setns};
 use nix::unistd::getpid;
 use serde_json::json;
+use weft_model::stack::FirstOwner;
 
 use super::tmpfs;
 use crate::volumes::{self, Locked, Volumes};
@@ -33,7 +35,7 @@ pub(crate) fn provide(
 ) -> Result<(), Error> {
     let mut mounted = BTreeSet::new();
     for mount in mounts {
-        let Mount::Volume { name, target, nocopy, .. } = mount else { continue };
+        let Mount::Volume { name, target, nocopy, subpath, labels, .. } = mount else { continue };
         let failed = Error::volume(name);
         let missing = || failed(volumes::Error::NotFound { name: name.clone() });
         let volume = volumes.lock(name).map_err(&failed)?.ok_or_else(missing)?;
@@ -46,9 +48,29 @@ pub(crate) fn provide(
             };
             done.map_err(|source| failed(not_mounted(&volume, source)))?;
         }
+        if !subpath.is_empty() {
+            continue;
+        }
         if !nocopy {
             fill(&volume, root, Path::new(target)).map_err(&failed)?;
         }
+        set_first_owner(volume.data(), labels)
+            .map_err(Error::io("cannot set the owner of", volume.data()))?;
+    }
+    Ok(())
+}
+
+/// Gives an empty directory the owner in the labels of its mount, unless an image has given it one.
+pub(super) fn set_first_owner(
+    directory: &Path,
+    labels: &BTreeMap<String, String>,
+) -> io::Result<()> {
+    let Some(FirstOwner { user, group, mode }) = FirstOwner::of(labels) else { return Ok(()) };
+    let found = fs::metadata(directory)?;
+    if found.is_dir() && found.uid() == 0 && fs::read_dir(directory)?.next().is_none() {
+        chown(directory, Some(user), Some(group))?;
+        // An image may have opened the directory to all users.
+        fs::set_permissions(directory, Permissions::from_mode(mode | (found.mode() & 0o1022)))?;
     }
     Ok(())
 }
@@ -78,7 +100,7 @@ fn not_mounted(volume: &Locked, source: io::Error) -> volumes::Error {
     volumes::Error::Mount { device, source }
 }
 
-fn bind(source: &Path, target: &Path) -> io::Result<()> {
+pub(super) fn bind(source: &Path, target: &Path) -> io::Result<()> {
     let flags = MsFlags::MS_BIND | MsFlags::MS_REC;
     Ok(mount_at(Some(source), target, None::<&str>, flags, None::<&str>)?)
 }

@@ -95,6 +95,7 @@ fn anonymous_volumes_are_named_once() {
         target: "/data".into(),
         access: weft_model::spec::Access::ReadWrite,
         nocopy: false,
+        subpath: String::new(),
         options: BTreeMap::new(),
         labels: BTreeMap::new(),
         driver: String::new(),

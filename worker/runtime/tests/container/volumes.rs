@@ -15,6 +15,7 @@ fn volume(name: &str, options: &[(&str, &str)], nocopy: bool) -> Mount {
         target: "/data".into(),
         access: Access::ReadWrite,
         nocopy,
+        subpath: String::new(),
         options: options.iter().map(option).collect(),
         labels: BTreeMap::new(),
         driver: String::new(),

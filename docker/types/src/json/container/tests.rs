@@ -23,10 +23,6 @@ fn unknown_fields_are_refused_by_value() {
             json!({"PortBindings": {"80/tcp": [{"HostPort": "x"}]}}),
             "HostConfig.PortBindings.80/tcp[0]",
         ),
-        (
-            json!({"Mounts": [{"Type": "volume", "VolumeOptions": {"Subpath": "a"}}]}),
-            "HostConfig.Mounts[0].VolumeOptions.Subpath: not supported",
-        ),
     ] {
         let error = read(json!({"HostConfig": host})).unwrap_err();
         assert!(error.starts_with(message), "{error:?}");
