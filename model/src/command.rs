@@ -408,6 +408,12 @@ pub enum Command {
         /// Nodes whose copies of the volume are given up.
         forget: BTreeSet<NodeId>,
     },
+    BindHost {
+        /// Name of the service, which need not exist.
+        service: String,
+        /// `None` removes the binding.
+        binding: Option<crate::object::HostBinding>,
+    },
     StartMove {
         id: MoveId,
         spec: MoveSpec,

@@ -6,6 +6,7 @@ mod cluster;
 mod container;
 mod device;
 mod fit;
+mod host;
 mod network;
 mod node;
 mod plugin;
@@ -21,6 +22,7 @@ pub use client::{ClientCertificate, ClientRole, SERIALS_BETWEEN};
 pub use cluster::{Cluster, ClusterSpec, DAEMON_GRACE, ExtraToken, SecretKey, Tokens};
 pub use container::{Container, Endpoint, HealthState, LastRun, Wanted};
 pub use device::{DeviceAccess, DeviceGateway};
+pub use host::HostBinding;
 pub use network::{Attachment, ExternalAttachment, Holder, Network, Subnet};
 pub use node::{
     BrokenPath, Node, NodeAddresses, NodeDescription, NodeState, PUBLIC_ADDRESSES, RemovedNode,

@@ -17,6 +17,7 @@ mod difference;
 mod endpoint;
 mod external;
 mod fault;
+mod host;
 mod indexed;
 mod ingress;
 mod journal;
@@ -65,8 +66,9 @@ use crate::{
     fault::{Fault, FaultId},
     id::{AttachmentId, ContainerId, MoveId, NodeId, PointToPointId, RequestId, SecretId},
     object::{
-        Attachment, ClientCertificate, Cluster, Container, ExternalAttachment, Network, Node,
-        Release, RemovedNode, Service, StackRelease, Task, VolumeBinding, VolumeMove,
+        Attachment, ClientCertificate, Cluster, Container, ExternalAttachment, HostBinding,
+        Network, Node, Release, RemovedNode, Service, StackRelease, Task, VolumeBinding,
+        VolumeMove,
     },
     point_to_point::PointToPointLink,
     rejected::Rejected,
@@ -118,6 +120,9 @@ pub struct State {
     /// The nodes whose copy of a volume attracts no tasks.
     #[serde(default, skip_serializing_if = "is_default")]
     forgotten: Map<String, BTreeSet<NodeId>>,
+    /// By the name of the service.
+    #[serde(default, skip_serializing_if = "is_default")]
+    host_bindings: Map<String, HostBinding>,
     #[serde(default, skip_serializing_if = "is_default")]
     moves: Map<MoveId, VolumeMove>,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -281,6 +286,7 @@ impl State {
             Command::BindVolume { name, node, mark, markers } => {
                 self.bind_volume(name, *node, *mark, markers)
             }
+            Command::BindHost { service, binding } => Ok(self.bind_host(service, binding.as_ref())),
             Command::UnbindVolume { name, forget } => Ok(self.unbind_volume(name, forget)),
             Command::StartMove { id, spec } => self.start_move(*id, spec),
             Command::AdvanceMove { id, stage } => self.advance_move(*id, *stage),

@@ -32,3 +32,9 @@ pub(super) async fn check_release(client: &Client, what: &str, needed: &str) -> 
         Err(CliError::refused(what, why).or_hint("weft cluster upgrade"))
     })
 }
+
+/// Returns whether all nodes run the `needed` release, or a later one.
+pub(super) async fn all_nodes_run(client: &Client, what: &str, needed: &str) -> Result<bool> {
+    let nodes: Vec<v1::Node> = pages!(client, what, nodes, v1::ListNodesRequest::default())?;
+    Ok(nodes.iter().all(|node| level_of(&node.engine_version) >= level_of(needed)))
+}

@@ -10,6 +10,7 @@ use weft_model::{
 
 use crate::{
     affinity::{self, Conflict},
+    hosts,
     volumes::defined,
 };
 
@@ -43,6 +44,8 @@ pub(crate) enum FilterReason {
     Replicas(u32),
     /// The named resource is reserved by other tasks, or the node has too little of it.
     Insufficient(&'static str),
+    /// The service uses the paths of another node, as the text says.
+    Host(String),
     /// The task is bound to another node.
     NotItsNode,
 }
@@ -90,6 +93,9 @@ pub(crate) fn check(
         && bound != node.id
     {
         return Err(FilterReason::NotItsNode);
+    }
+    if let Some(binding) = hosts::excluding(state, service, node.id) {
+        return Err(FilterReason::Host(hosts::notices::stay(state, binding)));
     }
     match node.spec.availability {
         Availability::Active => {}
@@ -251,6 +257,7 @@ FilterReason::Volume(name) => format!("volume {name} is not defined on {nodes}")
                 FilterReason::Replicas(most) => {
                     format!("max replicas per node ({most}) reached on {nodes}")
                 }
+                FilterReason::Host(stay) => format!("the service {stay}"),
                 FilterReason::NotItsNode => String::new(),
             }
         })
@@ -294,6 +301,7 @@ pub(crate) fn hint(reasons: &Reasons, overlaps: bool) -> &'static str {
         Some(FilterReason::Replicas(_)) => {
             "scale down, add nodes, or raise --replicas-max-per-node"
         }
+        Some(FilterReason::Host(_)) => hosts::notices::HINT,
         Some(FilterReason::NotItsNode) | None => "add a node: weft cluster join-token worker",
     }
 }

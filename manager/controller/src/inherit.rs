@@ -69,7 +69,7 @@ pub fn notices(state: &State, service: &Service) -> Vec<String> {
     let running = state.tasks_of(service.id).filter(|task| task.is_live() && has_started(task));
     let notice = |task: &Arc<Task>| {
         let node = node_of(state, task)?;
-        let takes_tasks = node.in_touch() && node.spec.availability == Availability::Active;
+        let takes_tasks = node.in_touch() && node.spec.availability != Availability::Drain;
         (!takes_tasks).then(|| {
             format!(
                 "{} loses the files outside its volumes if it leaves {}, which takes no new tasks",

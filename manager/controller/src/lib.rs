@@ -23,6 +23,7 @@ mod filter;
 pub mod fixtures;
 pub mod forecast;
 pub mod hold;
+pub mod hosts;
 pub mod ids;
 pub mod ingress;
 pub mod inherit;

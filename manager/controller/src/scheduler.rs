@@ -12,7 +12,7 @@ use crate::{
     affinity, bind, constraints,
     draft::Draft,
     filter::{self, FilterReason, Reasons},
-    inherit,
+    hosts, inherit,
     load::Load,
     slots, start_order,
     volumes::{self, Home, Waiver, defined, sharing, writers},
@@ -47,8 +47,11 @@ pub(crate) fn run(draft: &mut Draft) {
             draft.wake(task.start_at);
             continue;
         }
+        let Some(service) = draft.state().service(task.service).cloned() else { continue };
+        if let Some(command) = hosts::prepare(draft.state(), &service, None) {
+            draft.decide(command);
+        }
         let state = draft.state();
-        let Some(service) = state.service(task.service).cloned() else { continue };
         let dependency = || start_order::obstacle(state, &service, &task);
         let dependency =
             dependencies.entry((service.id, task.spec_version)).or_insert_with(dependency).clone();
@@ -71,6 +74,9 @@ pub(crate) fn run(draft: &mut Draft) {
                 let source = inherit::source(state, &service, &task, slot_of(&load, &task));
                 inherit::decide(draft, &task, source, node.id);
                 bind::bind(draft, &task, node.id);
+                if let Some(command) = hosts::record(draft.state(), &service, &node) {
+                    draft.decide(command);
+                }
                 draft.decide(Command::Assign { task: task.id, node: node.id });
                 load.add(service.id, node);
             }
@@ -174,9 +180,18 @@ fn check_home(
         Waiver::Drain if node.spec.availability == Availability::Drain => {}
         Waiver::Drain | Waiver::Nothing => return filter::check(state, &service, task, node),
     }
+    check_as_active(state, &service, task, node)
+}
+
+fn check_as_active(
+    state: &State,
+    service: &Service,
+    task: &Task,
+    node: &Node,
+) -> Result<(), FilterReason> {
     let mut node = node.clone();
     node.spec.availability = Availability::Active;
-    filter::check(state, &service, task, &node)
+    filter::check(state, service, task, &node)
 }
 
 /// Chooses a suitable node. Outside of a rebalance, the one with the files that the task inherits wins.
@@ -203,7 +218,9 @@ fn choose(
     if let Some(node) = source.and_then(|old| slots::node_of(state, old))
         && planned.is_none()
         && defined::missing(&places, node.id).is_none()
-        && filter::check(state, service, task, node).is_ok()
+        // A restart is no new task to a node that is paused.
+&& node.spec.availability != Availability::Drain
+&& check_as_active(state, service, task, node).is_ok()
     {
         return Ok(Arc::clone(node));
     }

@@ -174,7 +174,11 @@ pub fn has_started(task: &Task) -> bool {
 }
 
 /// Returns the task of a slot that has had its volumes last.
-fn last_started<'a>(state: &'a State, service: &Service, slot: Slot) -> Option<&'a Task> {
+pub(crate) fn last_started<'a>(
+    state: &'a State,
+    service: &Service,
+    slot: Slot,
+) -> Option<&'a Task> {
     let started = state.tasks_of(service.id).filter(|it| it.slot == slot && has_started(it));
     started.map(|task| &**task).max_by_key(|it| (it.is_live(), it.status.since, it.meta.created))
 }

@@ -1,6 +1,6 @@
 //! The API for the bindings of volumes.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, path::Path};
 
 use tonic::{Code, Request, Response, Status};
 use weft_manager_controller::{
@@ -98,6 +98,13 @@ impl BindingService for Api {
     ) -> Answer<v1::ForgetVolumeResponse> {
         let request = request.into_inner();
         let name = &request.name;
+        if name.starts_with('/') {
+            let answer = self
+                .manager()?
+                .decide_all(named(&request)?, |state, _| forget_path(state, name))
+                .await?;
+            return Ok(Response::new(answer.unwrap_or_default()));
+        }
         check_volume_name(name).map_err(|error| invalid(&error))?;
         let choice = |state: &State, _: &mut dyn IdSource| {
             let mut forget = known_copies(state, name);
@@ -137,6 +144,35 @@ impl BindingService for Api {
         self.manager()?.decide_all(None, choice).await?;
         Ok(Response::new(v1::ReleaseVolumeResponse {}))
     }
+}
+
+/// Ends the bindings of the removed services that have used a path of their host.
+fn forget_path(
+    state: &State,
+    path: &str,
+) -> Result<(Vec<Command>, v1::ForgetVolumeResponse), Status> {
+    let mut commands = Vec::new();
+    let mut notices = Vec::new();
+    for (service, binding) in state.host_bindings() {
+        if state.service_named(service).is_none()
+            && binding.paths.keys().any(|own| Path::new(own) == Path::new(path))
+        {
+            notices.push(format!(
+                "{service} is no longer bound to {}, where its files stay",
+                binding.hostname
+            ));
+            commands.push(Command::BindHost { service: service.clone(), binding: None });
+        }
+    }
+    if commands.is_empty() {
+        let message = "no removed service is bound to this path";
+        return Err(hinted(
+            Code::NotFound,
+            message,
+            Some("remove the service first: weft compose down"),
+        ));
+    }
+    Ok((commands, v1::ForgetVolumeResponse { notices }))
 }
 
 /// Returns the nodes that would attract the tasks that mount a volume.

@@ -136,7 +136,13 @@ impl NodeService for Api {
         let (node_id, state) = manager.decide(name, choice).await?;
         let held = node_id.parse().map_or(0, |id| state.addresses_held_at(id));
         let held = u32::try_from(held).unwrap_or(u32::MAX);
-        let notices = node_id.parse().map_or(Vec::new(), |id| notices::of_removed_node(&state, id));
+        let notices = node_id.parse().map_or(Vec::new(), |id| {
+            [
+                notices::of_removed_node(&state, id),
+                weft_manager_controller::hosts::notices::of_removed_node(&state, id),
+            ]
+            .concat()
+        });
         Ok(Response::new(RemoveNodeResponse { node_id, held, notices }))
     }
 

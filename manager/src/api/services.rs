@@ -317,6 +317,7 @@ pub(super) fn changed(
 ) -> Result<v1::Service, Status> {
     let service = resolve::service(state, text)?;
     let mut notices = notices::of_service(state, &service);
+    notices.extend(weft_manager_controller::hosts::notices::of_service(state, &service));
     // Clients before 0.5.0 read no header.
     notices.extend(manager.openings());
     notices.extend(access::unmatched_rules(state, &service.spec));

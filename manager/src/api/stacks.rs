@@ -2,6 +2,7 @@
 
 mod deploy;
 mod history;
+mod hosts;
 mod obstacles;
 mod older;
 mod remove;
@@ -64,10 +65,23 @@ impl StackService for Api {
             ))
         }));
         let (state, mut changes) = answer.unwrap_or_default();
+        let deployed = request.services.iter().filter_map(|spec| state.service_named(&spec.name));
+        let places = deployed
+            .filter_map(|service| weft_manager_controller::hosts::notices::place(&state, service))
+            .collect();
+        let mut volume_nodes = Default::default();
         if request.plan {
-            obstacles::add(state.without_grant(), &mut changes);
+            let placed = obstacles::add(state.without_grant(), &mut changes);
+            let mounts = request
+                .services
+                .iter()
+                .flat_map(|spec| &spec.container)
+                .flat_map(|container| &container.mounts);
+            let bindings = mounts.filter_map(|mount| placed.binding(&mount.source));
+            volume_nodes =
+                bindings.map(|binding| (binding.name.clone(), binding.node.to_string())).collect();
         }
-        Ok(Response::new(v1::DeployStackResponse { changes }))
+        Ok(Response::new(v1::DeployStackResponse { changes, places, volume_nodes }))
     }
 
     async fn history(
@@ -109,6 +123,7 @@ impl StackService for Api {
         };
         let choice = |state: &State, _: &mut dyn IdSource| {
             let mut draft = Draft::new(state);
+            draft.adopt_hosts(stack)?;
             draft.remove(stack, |object| only.is_empty() || only.contains(&object.id))?;
             if only.is_empty() && !state.stack_releases(stack).is_empty() {
                 draft.apply_silently(Command::ForgetReleases { stack: stack.clone() })?;

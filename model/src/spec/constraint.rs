@@ -52,6 +52,17 @@ impl Constraint {
         (self.key == Key::Service).then_some((affinity, &self.value))
     }
 
+    /// Returns whether the condition concerns the node itself, and not its services.
+    pub fn is_on_node(&self) -> bool {
+        self.key != Key::Service
+    }
+
+    /// Returns whether the condition selects one node by its name, ID or address.
+    pub fn names_node(&self) -> bool {
+        let is_identity = matches!(self.key, Key::Id | Key::Hostname | Key::Ip);
+        is_identity && self.equal == Comparison::Equal && !self.value.contains('/')
+    }
+
     /// Returns whether the condition concerns a label of the daemon.
     pub(crate) fn is_on_engine_label(&self) -> bool {
         matches!(self.key, Key::EngineLabel(_))

@@ -179,6 +179,8 @@ impl State {
             },
             Command::RemovePolicy { name } => plain("policy rm", name),
             Command::BindVolume { name, .. } => plain("volume bind", name),
+            Command::BindHost { service, binding: None } => plain("volume forget", service),
+            Command::BindHost { .. } => return None,
             Command::UnbindVolume { name, .. } => plain("volume forget", name),
             Command::StartMove { spec, .. } => node("volume move", spec.target),
             Command::FailMove { id, .. } => plain("volume move --cancel", &id.short()),

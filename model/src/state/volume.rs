@@ -60,6 +60,7 @@ impl State {
     pub fn has_same_volumes(&self, other: &Self) -> bool {
         self.changed_bindings(other).is_empty()
             && of_maps(&self.forgotten, &other.forgotten).is_empty()
+            && of_maps(&self.host_bindings, &other.host_bindings).is_empty()
             && self
                 .changed_moves(other)
                 .iter()

@@ -73,6 +73,7 @@ pub(super) async fn send(
     let mut essential = v1::DeployStackRequest {
         image_configs: Vec::new(),
         left_out: Vec::new(),
+        host_node_id: String::new(),
         ..request.clone()
     };
     essential.services.iter_mut().for_each(|spec| spec.in_project = false);
@@ -83,7 +84,10 @@ pub(super) async fn send(
     let refused = |status: tonic::Status| {
         CliError::from(client.refused(deployment.origin(&status).unwrap_or(what), &status))
     };
-    let changes = answer.await.map_err(refused)?.changes;
+    let v1::DeployStackResponse { changes, places, .. } = answer.await.map_err(refused)?;
+    for place in places.iter().filter(|_| flags.plan || !flags.wait.quiet) {
+        context.line(&one_line(place))?;
+    }
     let pruned =
         changes.iter().filter(|it| matches!(it.action(), StackAction::Remove | StackAction::InUse));
     let pruned = pruned.map(|change| change.id.clone()).collect();

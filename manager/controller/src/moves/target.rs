@@ -13,7 +13,7 @@ use crate::{
     allocator,
     draft::Draft,
     filter::{self, FilterReason, Reasons},
-    forecast,
+    forecast, hosts,
     ids::IdSource,
     orchestrator, scheduler, start_order,
     volumes::{self, Home, defined, forks},
@@ -168,6 +168,10 @@ fn check_node(state: &State, group: &Group, node: &Node) -> Result<(), Obstacle>
                 reason,
                 format!("weft service update --constraint-rm '{broken}' {name}"),
             ));
+        }
+        if let Some(binding) = hosts::excluding(state, service, node.id) {
+            let reason = format!("service {name} {}", hosts::notices::stay(state, binding));
+            return Err(Obstacle::new(reason, hosts::notices::HINT));
         }
         let mut tasks = state.tasks_on(group.node).filter(|task| {
             task.service == service.id

@@ -130,6 +130,12 @@ pub(crate) fn companions_node(state: &State, service: &Service) -> Option<NodeId
         if let Some(binding) = all.iter().find_map(|usage| state.binding(&usage.name)) {
             return Some(binding.node);
         }
+        let host = state
+            .host_binding(&member.spec.name)
+            .filter(|host| host.is_active && member.spec.in_project);
+        if let Some(node) = host.and_then(|host| state.bound_host(host)) {
+            return Some(node.id);
+        }
         let users = all.iter().flat_map(|usage| candidates(state, &usage.name).map(|it| it.id));
         let sidecars = state
             .services_with_affinity()

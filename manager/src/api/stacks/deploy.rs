@@ -6,7 +6,7 @@ use std::{
 };
 
 use tonic::{Code, Status};
-use weft_manager_controller::{hold, ids::IdSource, volumes::notices};
+use weft_manager_controller::{hold, hosts, ids::IdSource, volumes::notices};
 use weft_model::{
     Command, Network, Service, State, Task, Time,
     command::UpdateKind,
@@ -50,7 +50,16 @@ impl Draft {
                 && !one_offs.contains(&object.id)
                 && !names.contains(&key(&object.kind, &object.name))
         };
-        let (specs, mut adapted) = older::adapt(&self.state, request);
+        let (mut specs, mut adapted) = older::adapt(&self.state, request);
+        super::hosts::correct_choice(&self.state, &mut specs);
+        if let Some(project) = request
+            .services
+            .iter()
+            .find(|spec| spec.in_project)
+            .and_then(|spec| stack::name(&spec.labels))
+        {
+            self.adopt_hosts(project)?;
+        }
         // A renamed service needs the ports of its predecessor.
         self.remove(&request.prune, |object| object.kind == "service" && obsolete(object))?;
         for wire in ordered_networks(request) {
@@ -64,6 +73,7 @@ impl Draft {
         self.check_size()?;
         let before = self.state.clone();
         self.services(&specs, request, ids)?;
+        self.bind_hosts(request)?;
         self.stage(&before, request)?;
         let mut terms = route_certificates::terms(&before);
         let mut firewalls = routes::firewalls(&before);
@@ -71,6 +81,7 @@ impl Draft {
         for change in self.changes.iter_mut().filter(|change| change.kind == "service") {
             if let Some(service) = change.id.parse().ok().and_then(|id| self.state.service(id)) {
                 change.notices = notices::of_service(&self.state, service);
+                change.notices.extend(hosts::notices::of_service(&self.state, service));
                 change
                     .notices
                     .extend(weft_model::access::unmatched_rules(&self.state, &service.spec));

@@ -10,8 +10,8 @@ use weft_proto::{convert::value, v1};
 const RUNS: usize = 4;
 
 /// Runs the controllers on the state after a deployment, and adds to each changed service why a task
-/// of it would wait for the user.
-pub(super) fn add(mut state: State, changes: &mut [v1::StackChange]) {
+/// of it would wait for the user. Returns the state in which the tasks have their nodes.
+pub(super) fn add(mut state: State, changes: &mut [v1::StackChange]) -> State {
     let unordered = state.services().filter_map(|service| without_start_order(service)).collect();
     state = after(&state, unordered).unwrap_or(state);
     for _ in 0..RUNS {
@@ -24,6 +24,7 @@ pub(super) fn add(mut state: State, changes: &mut [v1::StackChange]) {
         let service = change.id.parse().ok().and_then(|id| state.service(id));
         change.stuck = service.and_then(|service| obstacle(&state, service));
     }
+    state
 }
 
 fn after(state: &State, commands: Vec<Command>) -> Option<State> {

@@ -140,9 +140,12 @@ impl Draft {
             vips,
             kind: UpdateKind::Rollback,
         })?;
-        change.notices.extend(
-            self.state.service(id).iter().flat_map(|it| notices::of_service(&self.state, it)),
-        );
+        if let Some(service) = self.state.service(id) {
+            change.notices.extend(notices::of_service(&self.state, service));
+            change
+                .notices
+                .extend(weft_manager_controller::hosts::notices::of_service(&self.state, service));
+        }
         self.changes.push(v1::StackChange { id: id.to_string(), ..change });
         Ok(())
     }

@@ -60,14 +60,16 @@ pub(crate) fn provide(
     Ok(())
 }
 
-/// Gives an empty directory the owner in the labels of its mount, unless an image has given it one.
+/// Gives a new directory the owner in the labels of its mount, unless an image has given it one.
 pub(super) fn set_first_owner(
     directory: &Path,
     labels: &BTreeMap<String, String>,
 ) -> io::Result<()> {
     let Some(FirstOwner { user, group, mode }) = FirstOwner::of(labels) else { return Ok(()) };
     let found = fs::metadata(directory)?;
-    if found.is_dir() && found.uid() == 0 && fs::read_dir(directory)?.next().is_none() {
+    // The mounts of parts may have created directories.
+    let is_directory = |entry: fs::DirEntry| entry.file_type().is_ok_and(|kind| kind.is_dir());
+    if found.is_dir() && found.uid() == 0 && fs::read_dir(directory)?.flatten().all(is_directory) {
         chown(directory, Some(user), Some(group))?;
         // An image may have opened the directory to all users.
         fs::set_permissions(directory, Permissions::from_mode(mode | (found.mode() & 0o1022)))?;

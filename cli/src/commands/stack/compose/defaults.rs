@@ -9,7 +9,7 @@ use weft_client::{Client, call};
 use weft_docker_types::json::service::{is_job, replicas};
 use weft_model::{
     spec::{ROOTFS, SHARED_LABEL},
-    stack::{self, UNNAMED},
+    stack::{self, HOST, ON_EVERY_HOST, UNNAMED},
 };
 use weft_proto::v1;
 
@@ -21,10 +21,6 @@ use crate::{
 
 /// End of the name of a volume that each replica has for itself.
 pub(super) const SLOT: &str = ".{{.Task.Slot}}";
-/// Label of a service with the node that stands for the host of Compose.
-const HOST: &str = "weft.compose.host";
-const ON_EVERY_HOST: [&str; 4] =
-    ["/etc/localtime", "/etc/timezone", "/lib/modules", "/dev/net/tun"];
 const MAX_ERROR_RATIO: f64 = 0.05;
 
 pub(super) fn mounts_of(spec: &v1::ServiceSpec) -> &[v1::Mount] {
@@ -106,8 +102,8 @@ pub(super) fn name_volumes(
     lines
 }
 
-/// Keeps a service that uses paths, devices or the network of its host on one node. On another it would
-/// find an empty directory.
+/// Keeps a service that uses paths, devices or the network of its host on one node, while the
+/// managers cannot bind it because a node runs 0.4.0.
 pub(super) fn keep_with_host(
     spec: &mut v1::ServiceSpec,
     present: &[&v1::ServiceSpec],

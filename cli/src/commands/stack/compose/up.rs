@@ -78,8 +78,10 @@ pub(super) async fn run(
     select(&name, args, alone, &mut deployment)?;
     build::build(client, args.builder, flags, &mut deployment, context).await?;
     deploy::pin_images(client, &mut deployment, &before, flags, context).await?;
-    let host = call!(client, WHAT, cluster.info(v1::InfoRequest {}))?.hostname;
-    let host = Some(&*host).filter(|_| !client.stands_in());
+    let own = call!(client, WHAT, cluster.info(v1::InfoRequest {}))?;
+    let own = Some(&own).filter(|_| !client.stands_in());
+    deployment.request.host_node_id = own.map(|own| own.node_id.clone()).unwrap_or_default();
+    let is_upgraded = leader::all_nodes_run(client, WHAT, "0.5.0").await?;
     for spec in &mut deployment.request.services {
         let old = present.iter().copied().find(|it| it.name == spec.name);
         let declared = match deployment.declared.get(&spec.name) {
@@ -87,7 +89,12 @@ pub(super) async fn run(
             None => defaults::declared_volumes(client, spec, old, context).await?,
         };
         plan.extend(defaults::name_volumes(&name, spec, old, declared));
-        plan.extend(defaults::keep_with_host(spec, &present, host).transpose()?);
+        if !is_upgraded {
+            plan.extend(
+                defaults::keep_with_host(spec, &present, own.map(|own| &*own.hostname))
+                    .transpose()?,
+            );
+        }
         serving.release_safely(spec);
     }
     defaults::keep_owners_with_sidecars(&mut deployment.request.services);

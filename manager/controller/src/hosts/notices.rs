@@ -1,0 +1,84 @@
+//! Texts about the data in the paths of hosts.
+
+use weft_model::{NodeId, Service, State, object::HostBinding, stack};
+
+use super::{
+    binding, can_bind,
+    needs::{is_eligible, names_node, needs_host, overlaps, paths, written},
+    recorded,
+};
+use crate::constraints::allows;
+
+pub(crate) const HINT: &str = "to move the service, copy its files and give it the constraint node.hostname==NODE; \
+     if all nodes share the path, give it the deploy label weft.compose.any-node=true";
+
+fn hostname<'a>(state: &'a State, binding: &'a HostBinding) -> &'a str {
+    state.bound_host(binding).map_or(&binding.hostname, |node| &node.description.hostname)
+}
+
+/// Returns `stays on node n1, whose /data it uses`.
+pub(crate) fn stay(state: &State, binding: &HostBinding) -> String {
+    let used = written(&binding.paths).chain(binding.paths.keys()).next();
+    format!(
+        "stays on node {}, whose {} it uses",
+        hostname(state, binding),
+        used.map_or("network or devices", String::as_str)
+    )
+}
+
+/// Returns the line of a plan for a service that is bound.
+pub fn place(state: &State, service: &Service) -> Option<String> {
+    let next =
+        HostBinding { paths: paths(&service.spec.container), ..binding(state, service)?.clone() };
+    Some(format!("{}: {}", service.spec.name, stay(state, &next)))
+}
+
+/// Returns the warnings for a service that has just been created or changed.
+pub fn of_service(state: &State, service: &Service) -> Vec<String> {
+    if !is_eligible(service) {
+        return Vec::new();
+    }
+    let name = &service.spec.name;
+    let own = paths(&service.spec.container);
+    let Some(bound) = recorded(state, service) else {
+        let unbound = written(&own).filter(|_| {
+            needs_host(state, service) && !names_node(service) && !can_bind(state, service)
+        });
+        return unbound.map(|path| format!("each node has its own {path}, and a task of {name} that moves leaves its data behind")).collect();
+    };
+    let host = hostname(state, bound);
+    let moves =
+        names_node(service) && state.bound_host(bound).is_none_or(|node| !allows(service, node));
+    let left = written(&bound.paths).filter(|path| moves || !overlaps(&own, path));
+    let mut notices = Vec::from_iter(
+        left.map(|path| format!("{name} leaves {path}, whose data stays on {host}")),
+    );
+    for (other, theirs) in state.host_bindings().filter(|(other, _)| *other != name) {
+        let is_sibling = stack::name(&service.spec.labels) == Some(&theirs.stack);
+        let exists = state.service_named(other).is_some();
+        let there = hostname(state, theirs);
+        if moves && is_sibling && exists && there == host {
+            let shared = written(&own).find(|path| overlaps(&theirs.paths, path));
+            notices.extend(
+                shared.map(|path| {
+                    format!("{other} sees {path} on {host}, unless it moves with {name}")
+                }),
+            );
+        }
+        // A project that was removed may be this one under its former name.
+        if there != host && !names_node(service) && (is_sibling || !exists) {
+            let unseen = written(&theirs.paths).find(|path| overlaps(&own, path));
+            notices.extend(unseen.map(|path| format!("{name} runs on {host}, and does not see what {other} has written to {path} on {there}")));
+        }
+    }
+    notices
+}
+
+/// Returns the warnings for a node that has been removed.
+pub fn of_removed_node(state: &State, node: NodeId) -> Vec<String> {
+    let notice = |service: &Service| {
+        let bound = binding(state, service).filter(|bound| bound.node == node)?;
+        Some(format!("{} {}; {HINT}", service.spec.name, stay(state, bound)))
+    };
+    state.services().filter_map(|service| notice(service)).collect()
+}
