@@ -10,10 +10,14 @@ pub const IMAGE: &str = "com.docker.stack.image";
 pub const DEPENDS_ON: &str = "weft.depends-on";
 /// Marks a volume that has no name in its Compose file.
 pub const UNNAMED: &str = "weft.compose.unnamed";
+/// Label of a volume with the directory of a project that it stands for.
+pub const DIRECTORY: &str = "weft.compose.directory";
 /// Label with the node to which a client has constrained a service of a project, as 0.4.0 does.
 pub const HOST: &str = "weft.compose.host";
 /// Label of a service of a project whose host paths are the same on all nodes, if it is `true`.
 pub const ANY_NODE: &str = "weft.compose.any-node";
+/// Label of a service whose new volumes go to the host of its project if they can.
+pub const NEAR_HOST: &str = "weft.compose.near-host";
 /// Paths that tie no service to a node.
 pub const ON_EVERY_HOST: [&str; 4] =
     ["/etc/localtime", "/etc/timezone", "/lib/modules", "/dev/net/tun"];

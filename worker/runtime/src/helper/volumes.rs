@@ -1,7 +1,7 @@
 //! Volumes of a container: mounted here if they have a file system of their own, and filled from the
 //! image if they are empty.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions};
 use std::io;
 use std::net::{IpAddr, ToSocketAddrs};
@@ -35,7 +35,7 @@ pub(crate) fn provide(
 ) -> Result<(), Error> {
     let mut mounted = BTreeSet::new();
     for mount in mounts {
-        let Mount::Volume { name, target, nocopy, subpath, labels, .. } = mount else { continue };
+        let Mount::Volume { name, target, nocopy, subpath, .. } = mount else { continue };
         let failed = Error::volume(name);
         let missing = || failed(volumes::Error::NotFound { name: name.clone() });
         let volume = volumes.lock(name).map_err(&failed)?.ok_or_else(missing)?;
@@ -54,18 +54,25 @@ pub(crate) fn provide(
         if !nocopy {
             fill(&volume, root, Path::new(target)).map_err(&failed)?;
         }
-        set_first_owner(volume.data(), labels)
+        set_first_owner(volume.data(), mount)
             .map_err(Error::io("cannot set the owner of", volume.data()))?;
     }
     Ok(())
 }
 
+/// Returns false for a volume of another stack that a user only reads.
+pub(super) fn may_change(mount: &Mount) -> bool {
+    !matches!(mount, Mount::Volume { access: crate::Access::ReadOnly, labels, .. } if labels.contains_key(weft_model::team::GRANTED))
+}
+
 /// Gives a new directory the owner in the labels of its mount, unless an image has given it one.
-pub(super) fn set_first_owner(
-    directory: &Path,
-    labels: &BTreeMap<String, String>,
-) -> io::Result<()> {
-    let Some(FirstOwner { user, group, mode }) = FirstOwner::of(labels) else { return Ok(()) };
+pub(super) fn set_first_owner(directory: &Path, mount: &Mount) -> io::Result<()> {
+    let Mount::Volume { labels, .. } = mount else { return Ok(()) };
+    let Some(FirstOwner { user, group, mode }) =
+        FirstOwner::of(labels).filter(|_| may_change(mount))
+    else {
+        return Ok(());
+    };
     let found = fs::metadata(directory)?;
     // The mounts of parts may have created directories.
     let is_directory = |entry: fs::DirEntry| entry.file_type().is_ok_and(|kind| kind.is_dir());
