@@ -174,5 +174,13 @@ fn slot_aliases(service: &ServiceItem, network: NetworkId, own: &[String]) -> Ve
         Some(stack) => in_stack(stack, &name),
         None => name.to_ascii_lowercase(),
     };
-    names.map(key).collect()
+    names.map(key).chain(container_names(service, slot)).collect()
+}
+
+/// Returns the keys of `shop-db-1`, the name that Compose gives a container. As a host name, it
+/// yields to every other holder of the name.
+fn container_names(service: &ServiceItem, slot: impl std::fmt::Display) -> Vec<String> {
+    let Some(stack) = service.stack.as_deref() else { return Vec::new() };
+    let key = service.name.strip_prefix(stack).and_then(|rest| rest.strip_prefix('_'));
+    key.map(|key| host_keys(Some(stack), &format!("{stack}-{key}-{slot}"))).unwrap_or_default()
 }
