@@ -372,6 +372,16 @@ pub enum Command {
         id: ServiceId,
         moves: BTreeMap<TaskId, NodeId>,
     },
+    /// Stops or starts the tasks of a service, without a change of its spec.
+    SetStopped {
+        id: ServiceId,
+        stopped: bool,
+    },
+    /// Sets [`crate::Service::next_image`].
+    SetNextImage {
+        id: ServiceId,
+        pin: Option<crate::spec::ImagePin>,
+    },
     /// Removes a service and stops its tasks.
     RemoveService {
         id: ServiceId,
@@ -687,6 +697,9 @@ impl Command {
                 | Self::SkipJob { .. }
                 | Self::EndJob { .. }
                 | Self::Rebalance { .. }
+                | Self::SetStopped { .. }
+                | Self::SetNextImage { .. }
+                | Self::BindHost { .. }
                 | Self::RemoveService { .. }
                 | Self::CreateTask { .. }
                 | Self::Inherit { .. }

@@ -276,6 +276,11 @@ impl State {
             Command::EndJob { id, spec_version, result } => {
                 self.end_job(*id, *spec_version, *result)
             }
+            Command::SetStopped { id, stopped } => self.set_stopped(*id, *stopped),
+            Command::SetNextImage { id, pin } => self.edit_service(*id, |service| {
+                service.next_image.clone_from(pin);
+                Ok(())
+            }),
             Command::Rebalance { id, moves } => self.rebalance(*id, moves),
             Command::RemoveService { id } => self.remove_service(*id),
             Command::CreateSecret { id, spec, data } => self.create_secret(*id, spec, data),

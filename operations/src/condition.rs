@@ -127,6 +127,13 @@ pub fn of(service: &v1::Service, tasks: &[&v1::Task], now: Timestamp) -> Option<
     if spec.container.as_ref().is_some_and(|it| !it.one_off.is_empty()) {
         return None;
     }
+    if service.stopped {
+        return found(
+            Severity::Note,
+            "stopped on request".to_owned(),
+            "weft compose start".to_owned(),
+        );
+    }
     if let Some(status) = update.filter(|it| it.state.ends_with("paused") && !is_canary(it)) {
         let or = if status.state == "paused" {
             format!(", or: weft service rollback {name}")

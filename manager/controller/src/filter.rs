@@ -217,6 +217,10 @@ pub(crate) fn explain_home(node: &Node, volume: &str, reason: FilterReason) -> (
             let or = or(format!("or move the data: weft volume move {volume} NODE"));
             (format!("does not satisfy {constraint}"), format!("change the constraint; {or}"))
         }
+        FilterReason::Host(stay) => {
+            let hint = or(format!("bring the volume to that node: weft volume move {volume} NODE"));
+            return (format!("volume {volume} is on {name}, but the service {stay}"), hint);
+        }
         _ => {
             let reasons = Reasons::from([(reason, 1)]);
             let reason = format!("{}: volume {volume} is on {name}", explain(&reasons));

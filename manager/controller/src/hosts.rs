@@ -58,8 +58,17 @@ pub fn prepare(state: &State, service: &Service, default: Option<NodeId>) -> Opt
     }
     let is_active = can_bind(state, service);
     let binding = match recorded(state, service) {
+        // A node that was only preferred has no data of the service.
+        Some(known) if is_active && !known.is_active && known.paths.is_empty() => {
+            first(state, service, default).unwrap_or(HostBinding { is_active, ..known.clone() })
+        }
         Some(known) => HostBinding { is_active, ..known.clone() },
         None if is_active => first(state, service, default)?,
+        None if service.spec.labels.contains_key(stack::NEAR_HOST)
+            && state.supports(ServiceSpec::PROJECT_LEVEL) =>
+        {
+            HostBinding { is_active, ..first(state, service, default)? }
+        }
         None => return None,
     };
     change(state, service, binding)

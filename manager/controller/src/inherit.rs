@@ -66,8 +66,9 @@ pub fn notices(state: &State, service: &Service) -> Vec<String> {
             "{name} loses the files outside its volumes: a node runs a release before 0.5.0"
         )];
     }
-    let running = state.tasks_of(service.id).filter(|task| task.is_live() && has_started(task));
-    let notice = |task: &Arc<Task>| {
+    let slots = crate::slots::of(state, service);
+    let last_runs = slots.values().filter_map(|slot| last_run(state, service, slot));
+    let notice = |task: &Task| {
         let node = node_of(state, task)?;
         let takes_tasks = node.in_touch() && node.spec.availability != Availability::Drain;
         (!takes_tasks).then(|| {
@@ -78,5 +79,5 @@ pub fn notices(state: &State, service: &Service) -> Vec<String> {
             )
         })
     };
-    running.filter_map(notice).collect()
+    last_runs.filter_map(notice).collect()
 }

@@ -2,7 +2,11 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use weft_model::{Command, Desired, Service, Task, object::Slot, spec::Mode};
+use weft_model::{
+    Command, Desired, Service, Task,
+    object::Slot,
+    spec::{AfterExit, Mode},
+};
 
 use crate::ids::IdSource;
 use crate::{
@@ -23,7 +27,10 @@ pub(crate) fn run(
     ids: &mut dyn IdSource,
 ) {
     stop_superseded(draft, service);
-    if service.is_between_runs() {
+    // A command that a drain has ended must not run a second time.
+    let is_spent = service.spec.container.detached.is_some()
+        && draft.state().tasks_of(service.id).any(|task| task.node.is_some());
+    if service.is_between_runs() || is_spent {
         return;
     }
     let mut slots = slots::of(draft.state(), service);
@@ -67,7 +74,12 @@ fn stop_superseded(draft: &mut Draft, service: &Service) {
 /// Removes the job of a one-off command whose client has not done so.
 pub(crate) fn remove_abandoned(draft: &mut Draft, job: &Service) {
     let tasks = || draft.state().tasks_of(job.id);
-    if job.spec.container.one_off.is_none() || tasks().any(|it| it.node.is_some() && it.is_live()) {
+    let is_kept = job.spec.container.detached == Some(AfterExit::Keep)
+        && tasks().any(|task| task.node.is_some());
+    if job.spec.container.one_off.is_none()
+        || is_kept
+        || tasks().any(|it| it.node.is_some() && it.is_live())
+    {
         return;
     }
     match tasks().map(|task| task.status.since).max().unwrap_or(job.meta.updated) + ABANDONED {

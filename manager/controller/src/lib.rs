@@ -47,6 +47,7 @@ mod sidecar;
 mod slots;
 mod spread;
 mod start_order;
+pub mod stop;
 pub mod templates;
 #[cfg(test)]
 mod tests;
@@ -99,6 +100,9 @@ impl Incremental {
                 scope.extend(
                     state.services().filter(|it| it.update_in_progress().is_some()).map(|it| it.id),
                 );
+            }
+            if scope.iter().any(|id| checked.service(*id).is_some_and(|service| service.stopped)) {
+                scope.extend(stop::stopping(state).map(|service| service.id));
             }
             Some(scope)
         });

@@ -12,6 +12,7 @@ use crate::{
     fill::{fill, settle},
     jobs, runs, scale, sidecar,
     slots::{self, has_started, is_away, is_current, matches_spec, may_stay, must_move, node_of},
+    stop,
     volumes::{self, Home},
 };
 
@@ -21,6 +22,11 @@ pub(crate) fn run(draft: &mut Draft, ids: &mut dyn IdSource) {
         retain(draft, &service);
         review(draft, &service);
         let wanted = scale::run(draft, &service);
+        if service.stopped {
+            stop::run(draft, &service);
+            runs::advance(draft, &service, &wanted);
+            continue;
+        }
         // Decisions about one slot do not change the others.
         let mut slots = slots::of(draft.state(), &service);
         slots.values().for_each(|tasks| settle(draft, &service, tasks));

@@ -27,7 +27,7 @@ pub(crate) fn run(draft: &mut Draft, ids: &mut dyn IdSource) {
         let update = hold::open_update(draft.state(), &service);
         let is_idle =
             update.is_none() && rollout::leaving(draft.state(), &service).next().is_none();
-        if is_idle || service.spec.mode.is_job() {
+        if is_idle || service.stopped || service.spec.mode.is_job() {
             continue;
         }
         let slots = slots::of(draft.state(), &service);

@@ -42,7 +42,9 @@ pub(crate) fn advance(draft: &mut Draft, job: &Service, wanted: &BTreeSet<Slot>)
     let due = recent.take_while(|time| *time <= now).last();
     draft.decide(match due.filter(|due| draft.state().rewound().is_none() || !has_run(*due)) {
         None => skip(next, SkipReason::Late),
-        Some(due) if job.spec.mode.replicas() == Some(0) => skip(due, SkipReason::NoReplicas),
+        Some(due) if job.stopped || job.spec.mode.replicas() == Some(0) => {
+            skip(due, SkipReason::NoReplicas)
+        }
         Some(due) if busy_task(draft.state(), job).is_some() => skip(due, SkipReason::Busy),
         due @ Some(_) => Command::RunJob { id, due },
     });

@@ -29,7 +29,7 @@ pub(crate) fn obstacle(state: &State, service: &Service, task: &Task) -> Option<
             let other = state.service_named(name).filter(|other| other.spec.name == *name);
             other.is_some_and(|other| other.id != service.id && !is_ready(state, other, *condition))
         })?;
-    if state.tasks_of(service.id).any(|task| task.node.is_some() || task.attempt > 0) {
+    if since_start(state, service).any(|task| task.node.is_some() || task.attempt > 0) {
         return None;
     }
     let goal = match condition {
@@ -40,13 +40,19 @@ pub(crate) fn obstacle(state: &State, service: &Service, task: &Task) -> Option<
     waiting(name, goal)
 }
 
+/// Returns the tasks that had not ended when the service was last started.
+fn since_start<'a>(state: &'a State, service: &'a Service) -> impl Iterator<Item = &'a Task> {
+    let tasks = state.tasks_of(service.id).map(|task| &**task);
+    tasks.filter(|task| task.is_live() || Some(task.meta.created) >= service.started)
+}
+
 /// A service that needs no tasks is ready.
 fn is_ready(state: &State, service: &Service, condition: Condition) -> bool {
-    let tasks = || state.tasks_of(service.id);
+    let tasks = || since_start(state, service);
     let is_complete = |task: &Task| task.status.state == TaskState::Complete;
     let current = || tasks().filter(|task| task.spec_version == service.spec_version);
     match condition {
-        _ if tasks().next().is_none() => true,
+        _ if service.stopped || state.tasks_of(service.id).next().is_none() => true,
         Condition::Started => tasks().any(|task| is_complete(task) || has_started(task)),
         Condition::Healthy => tasks().any(|task| {
             task.status.state == TaskState::Running

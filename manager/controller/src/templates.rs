@@ -156,6 +156,12 @@ pub fn expanded(task: &Task, state: &State) -> Result<Option<ContainerSpec>, Inv
     }
     let mut container = ContainerSpec::clone(&task.container);
     expand_container(&mut container, &values(task, state))?;
+    // In a project they also remove those of the image, which only the node knows.
+    if state.service(task.service).is_some_and(|service| service.spec.in_project) {
+        container
+            .env
+            .extend(task.container.env.iter().filter(|entry| !entry.contains('=')).cloned());
+    }
     Ok(Some(container))
 }
 

@@ -4,6 +4,7 @@ mod affinity;
 mod closed;
 mod copies;
 mod handover;
+mod hosts;
 mod inherit;
 mod moves;
 mod placing;
@@ -14,6 +15,7 @@ mod rebalancing;
 mod releases;
 mod replacing;
 mod schedules;
+mod stop;
 mod volumes;
 mod world;
 

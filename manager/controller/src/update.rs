@@ -22,7 +22,9 @@ const ROLLING_BACK: &str = "rollback in progress";
 /// Takes the failure action of every update in which too many slots have failed.
 pub(crate) fn run(draft: &mut Draft) {
     for service in draft.services() {
-        let Some(update) = service.update_in_progress() else { continue };
+        let Some(update) = service.update_in_progress().filter(|_| !service.stopped) else {
+            continue;
+        };
         let state = draft.state().clone();
         let slots = slots::of(&state, &service);
         let awaited = hold::awaited(&state, &service);

@@ -7,8 +7,8 @@ use weft_manager_controller::{hold, ids::IdSource, templates};
 use weft_model::{
     Command, Service, ServiceId, State,
     spec::{
-        ContainerSpec, EndpointMode, Mode, Mount, NetworkUse, RestartCondition, RestartPolicy,
-        ServiceSpec,
+        AfterExit, ContainerSpec, EndpointMode, Mode, Mount, NetworkUse, RestartCondition,
+        RestartPolicy, ServiceSpec,
     },
     stack,
 };
@@ -17,7 +17,7 @@ use weft_proto::{
     v1,
 };
 
-use super::Api;
+use super::{Api, services};
 use crate::{resolve, shared::named};
 
 pub(super) async fn run(
@@ -29,7 +29,9 @@ pub(super) async fn run(
             (resolve::service(state, &request.service)?, ServiceId::from_bytes(ids.bytes()));
         // A release that is held back may lack its migration.
         let serving = service.previous.as_ref().filter(|_| hold::is_held(state, &service));
-        let of = serving.unwrap_or(&service.spec);
+        let given =
+            request.spec.as_ref().map(|wire| given_spec(state, &service, wire)).transpose()?;
+        let of = given.as_ref().or(serving).unwrap_or(&service.spec);
         let name = format!("{:.45}-run-{}", of.name, id.short());
         let mut spec = ServiceSpec {
             labels: of_stack(&of.labels),
@@ -47,13 +49,42 @@ pub(super) async fn run(
             },
             placement: of.placement.clone(),
             rules: of.rules.clone(),
+            in_project: given.is_some() && of.in_project,
             ..ServiceSpec::replicated(&name, 1, container_of(&service, &of.container, request)?)
         };
         state.confine(&mut spec);
         Ok(Command::CreateService { id, spec: Arc::new(spec), vips: BTreeMap::new() })
     };
-    let (id, state) = api.manager()?.decide(named(request)?, choice).await?;
+    let (id, state) = api
+        .manager()?
+        .having_images(&request.image_configs)
+        .decide(named(request)?, choice)
+        .await?;
     Ok(v1::RunServiceResponse { service: Some(to_wire(&state, &*resolve::service(&state, &id)?)) })
+}
+
+/// Returns the settings that the service would have after a deployment of `wire`.
+fn given_spec(
+    state: &State,
+    service: &Service,
+    wire: &v1::ServiceSpec,
+) -> Result<Arc<ServiceSpec>, Status> {
+    let present = &service.spec;
+    if wire.name != present.name || stack::name(&wire.labels) != stack::name(&present.labels) {
+        return Err(Status::invalid_argument(
+            "the spec must have the name and the stack of the service",
+        ));
+    }
+    let project = state.stack_services(stack::name(&present.labels).unwrap_or_default());
+    let names = project.map(|member| &member.spec.name).collect();
+    let mut spec = services::parse_spec(state, wire, services::Source::File(&names))?;
+    if spec.container.image == present.container.image && spec.container.image_pin.is_none() {
+        spec.container.image_pin.clone_from(&present.container.image_pin);
+    }
+    if wire.registry_credentials.is_none() {
+        spec.registry_auth.clone_from(&present.registry_auth);
+    }
+    Ok(Arc::new(spec))
 }
 
 fn container_of(
@@ -67,6 +98,11 @@ fn container_of(
     let unchecked = container::spec_of(&v1::ContainerSpec { health, ..container::spec(of) });
     let mut spec = ContainerSpec {
         one_off: Some(service.id),
+        detached: request.detach.then_some(if request.remove {
+            AfterExit::Remove
+        } else {
+            AfterExit::Keep
+        }),
         health: unchecked.map_err(|error| invalid(&error))?.health,
         labels: of_stack(&of.labels),
         // Others would reach the command under the names and addresses of the service.
@@ -89,7 +125,10 @@ fn container_of(
     spec.env.extend(env.iter().map(|pair| stack::literal(pair)));
     for mount in &mut spec.mounts {
         // It belongs to one container. The command could be a second database on the same files.
+        // `service run` with a command of its own keeps it, as scripts for backups expect.
         if let Mount::Volume { name, labels, .. } = mount
+            && (request.spec.is_some()
+                || (request.args.is_empty() && request.entrypoint.is_empty()))
             && labels.remove(stack::UNNAMED).is_some()
         {
             name.clear();

@@ -27,6 +27,9 @@ pub(super) async fn run(
         let job = resolve::service(state, &request.service)?;
         let (name, mode) = (&job.spec.name, job.spec.mode);
         let (message, hint) = match runs::busy_task(state, &job) {
+            _ if job.stopped => {
+                ("the service is stopped".to_owned(), "weft compose start".to_owned())
+            }
             Some(task) if mode.is_job() => (
                 format!("{} of the last run has not ended", task.name()),
                 format!("to stop it and start again: weft service update --force {name}"),

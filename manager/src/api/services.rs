@@ -318,6 +318,12 @@ pub(super) fn changed(
     let service = resolve::service(state, text)?;
     let mut notices = notices::of_service(state, &service);
     notices.extend(weft_manager_controller::hosts::notices::of_service(state, &service));
+    if service.stopped {
+        notices.push(format!(
+            "{} is stopped; its tasks wait for weft compose start",
+            service.spec.name
+        ));
+    }
     // Clients before 0.5.0 read no header.
     notices.extend(manager.openings());
     notices.extend(access::unmatched_rules(state, &service.spec));
@@ -330,7 +336,7 @@ pub(super) fn changed(
 }
 
 /// Parses and validates a spec, with its networks looked up by name.
-fn parse_spec(
+pub(super) fn parse_spec(
     state: &State,
     wire: &v1::ServiceSpec,
     source: Source<'_>,

@@ -3,6 +3,7 @@
 mod deploy;
 mod history;
 mod hosts;
+mod life_cycle;
 mod obstacles;
 mod older;
 mod remove;
@@ -72,16 +73,64 @@ impl StackService for Api {
         let mut volume_nodes = Default::default();
         if request.plan {
             let placed = obstacles::add(state.without_grant(), &mut changes);
-            let mounts = request
-                .services
-                .iter()
-                .flat_map(|spec| &spec.container)
-                .flat_map(|container| &container.mounts);
-            let bindings = mounts.filter_map(|mount| placed.binding(&mount.source));
+            let deployed =
+                request.services.iter().filter_map(|spec| placed.service_named(&spec.name));
+            let uses = deployed
+                .flat_map(|service| weft_manager_controller::volumes::all_uses(&placed, service));
+            let bindings = uses.filter_map(|(_, usage)| placed.binding(&usage.name));
             volume_nodes =
                 bindings.map(|binding| (binding.name.clone(), binding.node.to_string())).collect();
         }
         Ok(Response::new(v1::DeployStackResponse { changes, places, volume_nodes }))
+    }
+
+    async fn stop(
+        &self,
+        request: Request<v1::StopServicesRequest>,
+    ) -> Answer<v1::StopServicesResponse> {
+        let request = request.get_ref();
+        let choice =
+            |state: &State, _: &mut dyn IdSource| Ok((life_cycle::stop(state, request)?, ()));
+        self.manager()?.decide_all(named(request)?, choice).await?;
+        Ok(Response::new(v1::StopServicesResponse {}))
+    }
+
+    async fn start(
+        &self,
+        request: Request<v1::StartServicesRequest>,
+    ) -> Answer<v1::StartServicesResponse> {
+        let request = request.get_ref();
+        let manager = self.manager()?;
+        let mut notices = Vec::new();
+        let choice = |state: &State, _: &mut dyn IdSource| {
+            let stopped = request
+                .services
+                .iter()
+                .filter_map(|name| state.service_named(name))
+                .filter(|service| service.stopped);
+            notices = stopped
+                .flat_map(|service| weft_manager_controller::inherit::notices(state, service))
+                .collect();
+            Ok((life_cycle::start(state, request)?, ()))
+        };
+        manager.decide_all(named(request)?, choice).await?;
+        manager.warn(notices);
+        Ok(Response::new(v1::StartServicesResponse {}))
+    }
+
+    async fn set_next_images(
+        &self,
+        request: Request<v1::SetNextImagesRequest>,
+    ) -> Answer<v1::SetNextImagesResponse> {
+        let request = request.get_ref();
+        let choice = |state: &State, _: &mut dyn IdSource| {
+            Ok((life_cycle::set_next_images(state, request)?, ()))
+        };
+        self.manager()?
+            .having_images(&request.image_configs)
+            .decide_all(named(request)?, choice)
+            .await?;
+        Ok(Response::new(v1::SetNextImagesResponse {}))
     }
 
     async fn history(

@@ -236,6 +236,9 @@ pub const RULES: &[Rule] = &[
     call("/weft.v1.StackService/Deploy", Callers::API, Leader).open(With(Deploy)),
     call("/weft.v1.StackService/History", Callers::READ, Leader).open(With(Read)),
     call("/weft.v1.StackService/Rollback", Callers::API, Leader).open(With(Deploy)),
+    call("/weft.v1.StackService/Stop", Callers::API, Leader).open(With(Deploy)),
+    call("/weft.v1.StackService/Start", Callers::API, Leader).open(With(Deploy)),
+    call("/weft.v1.StackService/SetNextImages", Callers::API, Leader).open(With(Deploy)),
     call("/weft.v1.StackService/Remove", Callers::API, Leader).open(With(Deploy)),
     call("/weft.v1.TaskService/List", Callers::READ, Leader)
         .open(With(Read))

@@ -86,6 +86,15 @@ pub struct Service {
     /// If the unfinished `update` is a rebalance: the tasks to replace, with their next nodes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub rebalance: BTreeMap<TaskId, NodeId>,
+    /// Whether it gets no tasks until it is started. Its last tasks keep their files.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub stopped: bool,
+    /// When it was last started on request. Earlier tasks do not count for the order of starts.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub started: Option<Time>,
+    /// What its image has been pulled or built as, for the next deployment of its project.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub next_image: Option<crate::spec::ImagePin>,
 }
 
 impl Service {

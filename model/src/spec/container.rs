@@ -119,9 +119,12 @@ pub struct ContainerSpec {
     /// Name of the service whose network namespace the task shares, for services only.
     #[serde(default, skip_serializing_if = "is_default")]
     pub network_of: String,
-    /// The service for which a task runs a one-off command. It runs only while a client is attached.
+    /// The service for which a task runs a one-off command. Unless it is detached, it runs only while
+    /// a client is attached.
     #[serde(default, skip_serializing_if = "is_default")]
     pub one_off: Option<crate::id::ServiceId>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub detached: Option<AfterExit>,
     /// The node finds the image by its name. Release 0.1.0 has directories only.
     #[serde(default, skip_serializing_if = "is_default")]
     pub by_name: bool,
@@ -164,6 +167,13 @@ pub struct ContainerSpec {
     /// Additional groups of the main process, names or numbers.
     #[serde(default, skip_serializing_if = "is_default")]
     pub groups: Vec<String>,
+}
+
+/// What becomes of a detached one-off command that has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AfterExit {
+    Keep,
+    Remove,
 }
 
 impl ContainerSpec {

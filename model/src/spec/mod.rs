@@ -38,7 +38,7 @@ mod update;
 
 pub use cgroup::{CgroupOptions, Limits, cpu_list};
 pub use constraint::{Affinity, Constraint};
-pub use container::{ContainerSpec, HOSTNAME_MAX, STOP_GRACE};
+pub use container::{AfterExit, ContainerSpec, HOSTNAME_MAX, STOP_GRACE};
 pub use field::Field;
 pub use health::{Health, HealthTest};
 pub use image::{OCI_LAYOUT, ROOTFS};

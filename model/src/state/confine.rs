@@ -57,6 +57,7 @@ impl ContainerSpec {
             gpus: _,
             limits,
             one_off: _,
+            detached: _,
             hostname: _,
             hostname_template: _,
             no_new_privileges: _,

@@ -26,7 +26,7 @@ fn fields(old: &ServiceSpec, new: &ServiceSpec) -> String {
         stop_signal tty open_stdin cap_add cap_drop privileged sysctls read_only init health no_new_privileges
         seccomp_unconfined hostname_template host_network addresses network_of entrypoint shm_size cgroup log pid ipc gpus
         oom_score_adj system_paths_unconfined seccomp_profile apparmor_profile ulimits devices groups;
-        image image_pin image_id by_name init_declined one_off);
+        image image_pin image_id by_name init_declined one_off detached);
     let outer = changed!(old, new, ServiceSpec:
         labels registry_auth schedule networks endpoint_mode ports routes drain_timeout named_ports prefer_near rules restart
         placement reservations rollback update max_errors_ppm readiness in_project force_update;
@@ -145,6 +145,11 @@ impl State {
             }
             Command::RemoveService { id } => service("service rm", *id)?,
             Command::RunJob { id, .. } => service("service run", *id)?,
+            Command::SetStopped { id, stopped: true } => service("compose stop", *id)?,
+            Command::SetStopped { id, stopped: false } => service("compose start", *id)?,
+            Command::SetNextImage { id, .. } => {
+                Deed { detail: "next image".to_owned(), ..service("service update", *id)? }
+            }
             Command::Rebalance { id, .. } => service("service rebalance", *id)?,
             Command::CreateSecret { spec, .. } => secret("create", spec),
             Command::UpdateSecret { id, data, .. } => Deed {

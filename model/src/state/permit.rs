@@ -67,7 +67,14 @@ impl State {
                 )?;
                 judge.spec(spec, Some(present))
             }
+            Command::SetNextImage { id, pin: pin @ Some(_) } => {
+                let mut spec = judge.service(*id)?.clone();
+                spec.container.image_pin.clone_from(pin);
+                judge.image(judge.deploys(stack::name(&spec.labels))?, &spec)
+            }
             Command::RemoveService { id }
+            | Command::SetStopped { id, .. }
+            | Command::SetNextImage { id, pin: None }
             | Command::PauseAfter { id, .. }
             | Command::RunJob { id, .. }
             | Command::Rebalance { id, .. } => judge.service(*id).map(drop),

@@ -46,6 +46,9 @@ impl State {
                 skipped: None,
             }),
             rebalance: BTreeMap::new(),
+            stopped: false,
+            started: None,
+            next_image: None,
         };
         self.services.insert_mut(id, Arc::new(service));
         self.check_affinity(id)?;
@@ -78,6 +81,10 @@ impl State {
         }
         next.spec = Arc::clone(spec);
         next.vips = vips.clone();
+        let old = &service.spec.container;
+        if old.image != spec.container.image || old.image_pin != spec.container.image_pin {
+            next.next_image = None;
+        }
         let replaces = !service.spec.makes_same_tasks(spec);
         if spec.mode.is_job() {
             runs::follow_update(&service, &mut next, kind, self.now);
@@ -135,6 +142,23 @@ impl State {
             service.update = Some(status.clone());
             if status.completed.is_some() {
                 service.rebalance.clear();
+            }
+            Ok(())
+        })
+    }
+
+    pub(super) fn set_stopped(
+        &mut self,
+        id: ServiceId,
+        stopped: bool,
+    ) -> Result<Applied, Rejected> {
+        let now = self.now;
+        self.edit_service(id, |service| {
+            service.stopped = stopped;
+            if !stopped && service.runs.is_none() {
+                service.started = Some(now);
+                // The restart policy applies only to the ends of current tasks.
+                service.spec_version = service.meta.version;
             }
             Ok(())
         })

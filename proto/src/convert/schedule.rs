@@ -25,7 +25,10 @@ pub(super) fn runs(job: &Service) -> Option<v1::JobRuns> {
         Some(JobResult::Failed) => JobRunState::Failed,
     });
     Some(v1::JobRuns {
-        next_at: job.next_run().filter(|_| job.spec.mode.replicas() != Some(0)).map(timestamp),
+        next_at: job
+            .next_run()
+            .filter(|_| !job.stopped && job.spec.mode.replicas() != Some(0))
+            .map(timestamp),
         last_at: last.map(|run| timestamp(run.started)),
         last_state: state.unwrap_or_default().into(),
         skipped_at: skipped.map(|(time, _)| timestamp(time)),

@@ -328,6 +328,7 @@ pub fn service(state: &State, service: &Service) -> v1::Service {
     let tasks = || state.tasks_of(service.id);
     let completed = tasks().filter(|task| service.is_completed_by(task)).count();
     let desired = match service.spec.mode {
+        _ if service.stopped => 0,
         Mode::Replicated { replicas } | Mode::ReplicatedJob { completions: replicas, .. } => {
             replicas as usize
         }
@@ -357,6 +358,12 @@ pub fn service(state: &State, service: &Service) -> v1::Service {
         completed_tasks: u32::try_from(completed).unwrap_or(u32::MAX),
         runs: schedule::runs(service),
         rebalancing: !service.rebalance.is_empty(),
+        stopped: service.stopped,
+        next_image: service.next_image.clone().map(|pin| v1::ImagePin {
+            image: service.spec.container.image.clone(),
+            digest: pin.digest,
+            platforms: pin.platforms,
+        }),
         spec_version: service.spec_version,
         stuck: None,
         hazards: state

@@ -345,6 +345,12 @@ impl Tracker {
     }
 
     fn verdict(&self, service: &v1::Service, running: usize, wanted: usize) -> Verdict {
+        if service.stopped {
+            return match self.target.service.stopped {
+                true => Verdict::Converged,
+                false => failed("the service was stopped", "weft compose start".into()),
+            };
+        }
         let status = service.update_status.clone().unwrap_or_default();
         let ours = started(service) != self.target.old_update || self.target.old_update.is_none();
         let updating = match (status.state.as_str(), self.target.goal) {

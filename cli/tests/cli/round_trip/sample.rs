@@ -235,6 +235,7 @@ pub fn containers() -> [ContainerSpec; 2] {
         addresses: Vec::new(),
         network_of: String::new(),
         one_off: None,
+        detached: None,
     };
     let second = ContainerSpec {
         init_declined: true,

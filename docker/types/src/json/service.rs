@@ -85,6 +85,8 @@ impl Service {
             stuck,
             runs,
             rebalancing: _,
+            stopped,
+            next_image: _,
             defaults: _,
             notices: _,
             hazards: _,
@@ -110,7 +112,7 @@ impl Service {
             update_status: update_status.filter(|it| !it.state.is_empty()).map(UpdateStatus::new),
             status: Some(ServiceStatus {
                 running_tasks,
-                desired_tasks: replicas(&spec).unwrap_or(desired_tasks),
+                desired_tasks: replicas(&spec).filter(|_| !stopped).unwrap_or(desired_tasks),
                 completed_tasks: is_job(&spec).then_some(completed_tasks),
             }),
             job_status: is_job(&spec)
@@ -199,7 +201,9 @@ pub fn replicas_text(service: &v1::Service, spec: &v1::ServiceSpec) -> String {
     let wanted = replicas(spec).unwrap_or(service.desired_tasks);
     let most = spec.placement.as_ref().map_or(0, |placement| placement.max_replicas_per_node);
     let running = service.running_tasks;
-    if is_job(spec) {
+    if service.stopped {
+        format!("{running}/0 (stopped)")
+    } else if is_job(spec) {
         let completed = service.completed_tasks;
         let due = wanted.saturating_sub(completed).min(max_concurrent(spec).unwrap_or(wanted));
         let due = if is_between_runs(service) { 0 } else { due };

@@ -130,9 +130,10 @@ pub(crate) fn companions_node(state: &State, service: &Service) -> Option<NodeId
         if let Some(binding) = all.iter().find_map(|usage| state.binding(&usage.name)) {
             return Some(binding.node);
         }
+        let is_near = member.spec.labels.contains_key(weft_model::stack::NEAR_HOST);
         let host = state
             .host_binding(&member.spec.name)
-            .filter(|host| host.is_active && member.spec.in_project);
+            .filter(|host| member.spec.in_project && (host.is_active || is_near));
         if let Some(node) = host.and_then(|host| state.bound_host(host)) {
             return Some(node.id);
         }

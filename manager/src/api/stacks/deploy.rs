@@ -46,7 +46,9 @@ impl Draft {
         let one_offs = self.state.services().filter(|it| it.spec.container.one_off.is_some());
         let one_offs = Vec::from_iter(one_offs.map(|it| it.id.to_string()));
         let obsolete = |object: &v1::StackChange| {
+            let is_left_out = object.kind == "service" && request.left_out.contains(&object.name);
             !request.prune.is_empty()
+                && !is_left_out
                 && !one_offs.contains(&object.id)
                 && !names.contains(&key(&object.kind, &object.name))
         };
@@ -66,7 +68,9 @@ impl Draft {
             self.network(wire, ids, allocated).map_err(about("network", &wire.name))?;
         }
         // The services of the request get new contents together with their other changes.
-        let rolls = |user: &Service| !names.contains(&key("service", &user.spec.name));
+        let rolls = |user: &Service| {
+            !request.no_recreate && !names.contains(&key("service", &user.spec.name))
+        };
         for wire in &request.secrets {
             self.secret(wire, rolls, ids).map_err(about(kind_of(wire), &wire.name))?;
         }
@@ -74,7 +78,10 @@ impl Draft {
         let before = self.state.clone();
         self.services(&specs, request, ids)?;
         self.bind_hosts(request)?;
-        self.stage(&before, request)?;
+        self.start_deployed(&before, request)?;
+        if !request.no_recreate {
+            self.stage(&before, request)?;
+        }
         let mut terms = route_certificates::terms(&before);
         let mut firewalls = routes::firewalls(&before);
         // Only now, because services may share a volume.
@@ -257,9 +264,7 @@ impl Draft {
                 wire.ports.iter().any(|port| port.published_port == 0),
             )
         });
-        let mut deploy = |wire: &v1::ServiceSpec| {
-            self.service(wire, source, request.recreate.contains(&wire.name), ids)
-        };
+        let mut deploy = |wire: &v1::ServiceSpec| self.service(wire, source, request, ids);
         // A service gets a second try, because a later one may give up the port that it needs.
         all.retain(|wire| deploy(wire).is_err());
         all.iter().try_for_each(|wire| deploy(wire).map_err(about("service", &wire.name)))
@@ -269,7 +274,7 @@ impl Draft {
         &mut self,
         wire: &v1::ServiceSpec,
         source: services::Source<'_>,
-        force: bool,
+        deployment: &v1::DeployStackRequest,
         ids: &mut dyn IdSource,
     ) -> Result<(), Status> {
         let present =
@@ -279,11 +284,16 @@ impl Draft {
             return self.apply(command, change(Create, "service", &wire.name));
         };
         check_owner(&present.spec.labels, &wire.labels, "choose another name")?;
+        let force = deployment.recreate.contains(&wire.name);
         let request = v1::UpdateServiceRequest { force, ..replacement(&present, wire.clone()) };
         let mut command = services::requested_update(&self.state, &present, &request, source)?;
         let mut change = change(Update, "service", &wire.name);
         if let Command::UpdateService { spec, kind, .. } = &mut command {
             Arc::make_mut(spec).deployed.clear();
+            // A service without replicas has nothing to keep.
+            if deployment.no_recreate && present.spec.mode.replicas() != Some(0) {
+                return self.keep(&present, spec, deployment);
+            }
             if *kind == UpdateKind::Resume {
                 change.note = "resumes its paused update".to_owned();
             } else if *spec == present.spec {

@@ -109,7 +109,15 @@ impl Draft {
         deploy(self)?;
         let stacks =
             BTreeSet::from_iter(request.services.iter().filter_map(|it| stack::name(&it.labels)));
-        let has_changes = !self.commands.is_empty();
+        // A rollback undoes none of these.
+        let has_changes = self.commands.iter().any(|command| {
+            !matches!(
+                command,
+                Command::SetStopped { .. }
+                    | Command::SetNextImage { .. }
+                    | Command::BindHost { .. }
+            )
+        });
         for stack in stacks.into_iter().filter(|_| before.supports(StackRelease::LEVEL)) {
             let (last, objects) =
                 (before.stack_releases(stack).last(), before.stack_objects(stack));

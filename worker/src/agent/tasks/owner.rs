@@ -332,7 +332,7 @@ impl Owner for TaskOwner<'_> {
 
     async fn created(&mut self) -> Result<(), Abort> {
         self.prepared = None;
-        if self.task.container.one_off.is_some() {
+        if self.task.container.one_off.is_some() && self.task.container.detached.is_none() {
             self.await_client().await?;
         }
         if self.is(|task| task.held) {
@@ -398,6 +398,7 @@ impl Owner for TaskOwner<'_> {
                 TaskOutcome::shutdown()
             }
             _ if self.task.container.one_off.is_some()
+                && self.task.container.detached.is_none()
                 && !context.clients.is_present(self.task.id) =>
             {
                 TaskOutcome::failed(NO_CLIENT)
