@@ -123,6 +123,7 @@ async fn execute(
         Command::Compose(ComposeArgs {
             project,
             command: ComposeCommand::Config { quiet, services },
+            ..
         }) => {
             commands::stack::compose::config(&project, quiet, services, context)?;
         }

@@ -32,6 +32,10 @@ pub struct Deployment {
     pub builds: BTreeMap<String, Build>,
     /// Services without an `image` that keep the one of their last build.
     pub unbuilt: Vec<String>,
+    /// The secrets and configs of a project that have no content. They fail only a command that needs them.
+    pub unreadable: BTreeMap<(v1::SecretKind, String), weft_compose::Diagnostic>,
+    /// When images are looked up, by the names of the services that choose it themselves.
+    pub policies: BTreeMap<String, crate::args::stack::ResolveImage>,
     /// The paths that built images declare as volumes, by the name of the service.
     pub declared: BTreeMap<String, Vec<String>>,
     /// The place in a file of each `KIND NAME`.

@@ -82,10 +82,8 @@ const SERVICE: Shape = Object(&[
     ("domainname", Ignored("write the whole name in `hostname`")),
     ("mac_address", ADDRESS),
     ("platform", Ignored("each node uses its own; constrain node.platform.arch")),
-    (
-        "pull_policy pull_refresh_after",
-        StackOrCompose(&Ignored("use --resolve-image"), &Ignored("use --pull")),
-    ),
+    ("pull_policy", StackOrCompose(&Ignored("use --resolve-image"), &Text)),
+    ("pull_refresh_after", StackOrCompose(&Ignored("use --resolve-image"), &Ignored("use --pull"))),
     ("annotations label_file", Ignored("use `labels`")),
     ("attach develop", Ignored("it is for `docker compose`")),
     ("credential_spec isolation cpu_count cpu_percent", WINDOWS),

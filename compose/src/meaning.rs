@@ -16,6 +16,7 @@ pub(crate) fn rewrite(root: &mut Node, warnings: &mut Vec<Diagnostic>) -> Result
         network_mode(root, key, warnings)?;
     }
     for (key, service) in file.entries_of("services") {
+        warn_of_leniency(&file, key, service, warnings);
         service.get("container_name").inspect(|name| add_alias(root, key, name));
         for link in service.items_of("links") {
             let (other, alias) = link.text().split_once(':').unwrap_or((link.text(), link.text()));
@@ -28,6 +29,34 @@ pub(crate) fn rewrite(root: &mut Node, warnings: &mut Vec<Diagnostic>) -> Result
         service.remove("links");
     }
     Ok(())
+}
+
+/// Warns of settings that Compose refuses, and that earlier releases have accepted.
+fn warn_of_leniency(file: &Node, key: &str, service: &Node, warnings: &mut Vec<Diagnostic>) {
+    if let Some(name) = service.get("container_name")
+        && let Some((other, _)) = file
+            .entries_of("services")
+            .find(|(other, node)| *other < key && node.text_of("container_name") == name.text())
+    {
+        warnings.push(name.diagnostic(format!("is also that of {other}, and leads to both")));
+    }
+    let check = service.get("healthcheck").filter(|check| check.get("start_period").is_none());
+    warnings.extend(
+        check
+            .and_then(|check| check.get("start_interval"))
+            .map(|node| node.diagnostic("applies only within a `start_period`")),
+    );
+    for (other, node) in service.entries_of("depends_on") {
+        let is_unchecked = file
+            .get("services")
+            .and_then(|all| all.get(other))
+            .is_some_and(|other| other.get("healthcheck").is_none());
+        if is_unchecked && node.text_of("condition") == "service_healthy" {
+            warnings.push(node.diagnostic(format!(
+                "{other} counts as healthy once it runs, unless its image has a health check"
+            )));
+        }
+    }
 }
 
 /// Warns of the services of a stack that Compose would run once.

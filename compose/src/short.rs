@@ -41,6 +41,9 @@ pub(crate) fn pairs(node: &mut Node, _: &mut Checker<'_>) -> Result<()> {
 pub(crate) fn build_context(node: &mut Node, checker: &mut Checker<'_>) -> Result<()> {
     let text = node.text();
     if text.starts_with("service:") {
+        if checker.is_compose {
+            return Ok(());
+        }
         return Err(node
             .diagnostic("the image of a service cannot be a context")
             .hint("make it a stage of the Dockerfile"));

@@ -122,6 +122,18 @@ if [ -e "$stored/ledger.tar.zst" ]; then
   on 1 weft run --rm -v copy:/copy app:1 ls /copy | grep . >&2
 fi
 
+# A project keeps its tasks in a deployment, and its volumes and their nodes through `down`.
+if [ -d "$stored/blog" ]; then
+  blog() { on 1 weft compose -f "$stored/blog/compose.yaml" "$@" </dev/null; }
+  tasks=$(blog ps -q)
+  blog exec web touch /mark /data/mark /up/mark /var/lib/rows/mark
+  blog up >&2
+  [ "$(blog ps -q)" = "$tasks" ] || { echo "error: the same files have replaced tasks" && exit 1; }
+  { blog stop && blog start && blog exec web ls /mark && blog down && blog up; } >&2 || exit
+  blog exec web ls /data/mark /up/mark /var/lib/rows/mark >&2
+  diff <(show 1 bindings.txt | grep ^blog) <(grep ^blog "$stored/shown/bindings.txt")
+fi
+
 # Autolock encrypts what the release has stored in the clear.
 on 1 weft cluster update --autolock >&2
 if on 1 grep -rl 'PRIVATE KEY' /var/lib/weft; then echo "error: these keys are not encrypted" && exit 1; fi

@@ -16,6 +16,18 @@ use super::{
 pub struct ComposeArgs {
     #[command(flatten)]
     pub project: ProjectFlags,
+    /// Has no effect
+    #[arg(long, hide = true, global = true, value_name = "STYLE")]
+    pub progress: Option<String>,
+    /// Has no effect
+    #[arg(long, hide = true, value_name = "WHEN")]
+    pub ansi: Option<String>,
+    /// Has no effect
+    #[arg(long, hide = true)]
+    pub verbose: bool,
+    /// Has no effect: `deploy` always applies
+    #[arg(long, hide = true)]
+    pub compatibility: bool,
     #[command(subcommand)]
     pub command: ComposeCommand,
 }
@@ -59,6 +71,9 @@ pub enum ComposeCommand {
     Logs {
         #[command(flatten)]
         flags: TaskLogFlags,
+        /// Slot of the task
+        #[arg(long, value_name = "N", requires = "services")]
+        index: Option<u32>,
         /// Like --raw
         #[arg(long, hide = true)]
         no_log_prefix: bool,
@@ -80,15 +95,40 @@ pub enum ComposeCommand {
         line: CommandLine,
     },
     /// Run a one-off command in a new task of a service
-    Run {
-        /// Has no effect: the task is always removed
-        #[arg(long, hide = true)]
-        rm: bool,
-        /// Do not deploy the services that it depends on
+    Run(ComposeRunArgs),
+    /// Like `up --no-start`
+    Create(UpArgs),
+    /// Like `up --scale`, for the named services
+    Scale {
+        /// Do not deploy the services that they depend on
         #[arg(long)]
         no_deps: bool,
-        #[command(flatten)]
-        line: CommandLine,
+        #[arg(required = true, value_name = "SERVICE=N", value_parser = scale)]
+        counts: Vec<(String, u32)>,
+    },
+    /// Build the images of services, and send them to the cluster
+    Build(BuildArgs),
+    /// Look up the newest images of services, for the next `up`
+    Pull(PullArgs),
+    /// Stop the containers of services, and keep their files
+    Stop {
+        #[arg(value_name = "SERVICE")]
+        services: Vec<String>,
+    },
+    /// Start stopped services, and those that they depend on
+    Start {
+        #[arg(value_name = "SERVICE")]
+        services: Vec<String>,
+    },
+    /// Remove stopped services
+    Rm(RmArgs),
+    /// Wait for the containers of services to end, and exit with their code
+    Wait {
+        /// Then run `down`
+        #[arg(long)]
+        down_project: bool,
+        #[arg(required = true, value_name = "SERVICE")]
+        services: Vec<String>,
     },
     /// Restart the containers of services [default: all but jobs]
     Restart {
@@ -121,9 +161,100 @@ pub enum ComposeCommand {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 pub enum Pull {
     Always,
-    #[default]
     Missing,
     Never,
+    #[default]
+    Policy,
+}
+
+#[derive(Debug, Clone, Copy, Default, Args)]
+pub struct DataFlags {
+    /// Fill new volumes from the project's directories, and from its volumes in the local Docker [default: ask]
+    #[arg(long)]
+    pub copy_data: bool,
+    /// Leave new volumes empty, even if their directories have files
+    #[arg(long, conflicts_with = "copy_data")]
+    pub no_copy_data: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct ComposeRunArgs {
+    /// Run the command in the background, and print the name of its job
+    #[arg(short, long)]
+    pub detach: bool,
+    /// With --detach: remove the job when the command has ended
+    #[arg(long)]
+    pub rm: bool,
+    /// Do not start the services that it depends on
+    #[arg(long)]
+    pub no_deps: bool,
+    /// Fail if this machine has no builder, instead of using the deployed image
+    #[arg(long)]
+    pub build: bool,
+    /// When to look up what the tag of an image refers to
+    #[arg(long, value_enum, value_name = "WHEN", default_value = "policy")]
+    pub pull: Pull,
+    /// Has no effect
+    #[arg(long, hide = true)]
+    pub quiet_pull: bool,
+    /// File with further variables
+    #[arg(long, value_name = "FILE")]
+    pub env_from_file: Vec<PathBuf>,
+    #[command(flatten)]
+    pub data: DataFlags,
+    #[command(flatten)]
+    pub line: CommandLine,
+}
+
+#[derive(Debug, Args)]
+pub struct BuildArgs {
+    /// Value of an argument of the Dockerfiles
+    #[arg(long, value_name = "NAME[=VALUE]")]
+    pub build_arg: Vec<String>,
+    /// Repeat all steps
+    #[arg(long)]
+    pub no_cache: bool,
+    /// Look for newer base images
+    #[arg(long)]
+    pub pull: bool,
+    /// Program that builds [default: the first that works]
+    #[arg(long, value_name = "PROGRAM", ignore_case = true)]
+    pub builder: Option<Tool>,
+    /// Suppress progress output
+    #[arg(short, long)]
+    pub quiet: bool,
+    #[arg(value_name = "SERVICE")]
+    pub services: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct PullArgs {
+    /// Only warn of the images that cannot be pulled
+    #[arg(long)]
+    pub ignore_pull_failures: bool,
+    /// Has no effect: this is the default
+    #[arg(long, hide = true)]
+    pub ignore_buildable: bool,
+    /// Suppress progress output
+    #[arg(short, long)]
+    pub quiet: bool,
+    #[arg(value_name = "SERVICE")]
+    pub services: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct RmArgs {
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    pub force: bool,
+    /// Also remove services that are running
+    #[arg(short, long)]
+    pub stop: bool,
+    /// Also delete their volumes that have no name in the files
+    #[arg(short, long)]
+    pub volumes: bool,
+    #[arg(value_name = "SERVICE")]
+    pub services: Vec<String>,
 }
 
 #[derive(Debug, Default, Args)]
@@ -147,8 +278,16 @@ pub struct UpArgs {
     #[arg(long, value_name = "PROGRAM", ignore_case = true)]
     pub builder: Option<Tool>,
     /// When to look up what the tag of an image refers to
-    #[arg(long, value_enum, value_name = "WHEN", default_value = "missing")]
+    #[arg(long, value_enum, value_name = "WHEN", default_value = "policy")]
     pub pull: Pull,
+    /// Has no effect
+    #[arg(long, hide = true)]
+    pub quiet_pull: bool,
+    /// Has no effect
+    #[arg(long, hide = true, value_name = "BOOL")]
+    pub menu: Option<bool>,
+    #[command(flatten)]
+    pub data: DataFlags,
     /// Send registry credentials to the nodes
     #[arg(long)]
     pub with_registry_auth: bool,
@@ -161,6 +300,15 @@ pub struct UpArgs {
     /// Replace the containers even if nothing has changed, but not those of dependencies
     #[arg(long)]
     pub force_recreate: bool,
+    /// Leave the services that exist as they are
+    #[arg(long, conflicts_with_all = ["force_recreate", "scale"])]
+    pub no_recreate: bool,
+    /// Create new services as stopped, and start no stopped one
+    #[arg(long)]
+    pub no_start: bool,
+    /// Fail if the services are not ready after this time; the deployment goes on
+    #[arg(long, value_name = "SECONDS")]
+    pub wait_timeout: Option<u64>,
     /// Number of replicas of a service, instead of that in the file
     #[arg(long, value_name = "SERVICE=N", value_parser = scale)]
     pub scale: Vec<(String, u32)>,

@@ -5,9 +5,8 @@ const STOP: &str = "use weft stop CONTAINER and weft start CONTAINER";
 
 /// Group, commands, hint. Commands without a group are also those of `container`.
 const COMMANDS: &[(&str, &str, &str)] = &[
-    ("compose", "build", "weft compose up builds; with --plan it changes nothing"),
-    ("compose", "pull", "weft compose up --pull always"),
-    ("compose", "start stop", "weft compose up and weft compose down, which keeps the volumes"),
+    ("compose", "kill", "weft compose stop, or weft kill $(weft compose ps -q SERVICE)"),
+    ("compose", "pause unpause", "weft compose stop and weft compose start"),
     ("", "bake build builder buildx import", BUILD),
     ("image", "build import", BUILD),
     ("", "manifest scout trust", "weft pull IMAGE, then weft image inspect IMAGE"),

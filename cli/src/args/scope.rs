@@ -64,7 +64,13 @@ fn of_command(command: &Command) -> Scope {
             _ => Scope::Host,
         },
         Command::Compose(args)
-            if matches!(args.command, ComposeCommand::Up(_) | ComposeCommand::Run { .. }) =>
+            if matches!(
+                args.command,
+                ComposeCommand::Up(_)
+                    | ComposeCommand::Create(_)
+                    | ComposeCommand::Scale { .. }
+                    | ComposeCommand::Run { .. }
+            ) =>
         {
             Scope::Both
         }

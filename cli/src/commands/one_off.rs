@@ -54,9 +54,18 @@ pub(super) async fn run(
         request.user = flags.user.clone().unwrap_or_default();
         request.workdir = flags.workdir.clone().unwrap_or_default();
         request.request_id = request_id();
-        let job =
-            call!(client, &what, services.run_command(request))?.service.unwrap_or_default().id;
-        let code = attend(client, &what, &job, streams, context).await;
+        let detach = request.detach;
+        let service =
+            call!(client, &what, services.run_command(request))?.service.unwrap_or_default();
+        let job = service.id;
+        let code = if detach {
+            await_start(client, &what, &job).await.map(|()| 0)
+        } else {
+            attend(client, &what, &job, streams, context).await
+        };
+        if detach && code.is_ok() {
+            return context.line(&service.spec.unwrap_or_default().name).and(code);
+        }
         // If this fails, the leader removes the job a little later.
         let _ = client
             .services()
@@ -65,6 +74,25 @@ pub(super) async fn run(
         code
     };
     exit_with(whole.await, context)
+}
+
+async fn await_start(client: &Client, what: &str, job: &str) -> Result {
+    let since = Instant::now();
+    loop {
+        let task = task_of(client, what, job).await?;
+        let exit_code =
+            task.status.as_ref().and_then(|status| u8::try_from(status.exit_code?).ok());
+        if task.started_at.is_some() || exit_code.is_some_and(|code| !NOT_STARTED.contains(&code)) {
+            return Ok(());
+        }
+        if state_of(&task) > TaskState::Running || task.node_down {
+            return Err(CliError::refused(what, end_reason(&task)));
+        }
+        if let Some(stuck) = task.stuck.filter(|_| since.elapsed() > PATIENCE) {
+            return Err(CliError::refused(what, stuck.reason).or_hint(stuck.hint));
+        }
+        sleep(POLL).await;
+    }
 }
 
 async fn attend(

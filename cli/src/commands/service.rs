@@ -388,10 +388,9 @@ pub(super) async fn restart(
     command: &str,
     name: &str,
     context: &mut Context<'_>,
-) -> Result<Target> {
+) -> Result {
     let options = Options { force: true, keep_files: true, refuse_if_stuck: true, pause_after: 0 };
-    let (before, after) = change(client, command, name, options, |_| Ok(()), context).await?;
-    Ok(Target::new(after, Some(&before), Goal::Converge))
+    change(client, command, name, options, |_| Ok(()), context).await.map(drop)
 }
 
 async fn update(client: &Client, args: &ServiceUpdateArgs, context: &mut Context<'_>) -> Result {

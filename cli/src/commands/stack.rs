@@ -37,7 +37,12 @@ pub async fn run(client: &Client, command: StackCommand, context: &mut Context<'
         StackCommand::Deploy(args) => {
             super::notices::hold(context);
             let (what, mut deployment) = ("stack deploy", files::deployment(&args, context)?);
-            build::build(client, args.builder, &args.flags, &mut deployment, context).await?;
+            let options = build::Options {
+                builder: args.builder,
+                quiet: args.flags.wait.quiet,
+                plan: args.flags.plan,
+            };
+            build::build(client, options, &mut deployment, context).await?;
             let deployed = deploy::deploy(client, what, deployment, &args.flags, context).await?;
             deployed.wait(client, what, &args.flags, context).await
         }

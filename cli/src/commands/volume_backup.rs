@@ -222,7 +222,7 @@ fn open(what: &str, path: Option<&Path>) -> Result<Input> {
     Ok((Box::new(file), length))
 }
 
-async fn send(
+pub(super) async fn send(
     client: &Client,
     what: &str,
     name: &str,

@@ -16,6 +16,10 @@ pub struct Build {
     pub inline: Option<String>,
     pub platforms: Vec<String>,
     pub flags: Vec<String>,
+    /// Whether the builder has the image from an earlier command.
+    pub is_done: bool,
+    /// Names of the services whose images are contexts of this build.
+    pub needs: Vec<String>,
     /// The values of secrets, which other users could read in a command line.
     pub environment: BTreeMap<String, String>,
 }
@@ -71,7 +75,12 @@ impl Converter<'_> {
                     ("build-arg", value.entries().filter_map(|it| self.argument(it)).collect())
                 }
                 "labels" => ("label", value.entries().map(pair).collect()),
-                "additional_contexts" => ("build-context", value.entries().map(pair).collect()),
+                "additional_contexts" => {
+                    let contexts = value.entries().map(|(name, context)| {
+                        Ok(format!("{name}={}", self.further_context(context, &mut build)?))
+                    });
+                    ("build-context", contexts.collect::<Result<_>>()?)
+                }
                 "secrets" => {
                     let secrets = value.items().iter().map(|it| self.build_secret(it, &mut build));
                     ("secret", secrets.collect::<Result<_>>()?)
@@ -94,6 +103,23 @@ impl Converter<'_> {
             build.platforms.push(platform.to_string());
         }
         Ok(build)
+    }
+
+    fn further_context(&self, node: &Node, build: &mut Build) -> Result<String> {
+        let Some(key) = node.text().strip_prefix("service:") else {
+            return Ok(node.text().to_owned());
+        };
+        let service =
+            self.definition("services", key).filter(|service| service.get("build").is_some());
+        let service = service.ok_or_else(|| {
+            node.diagnostic("names no active service with `build`").hint("add its --profile")
+        })?;
+        let name = self.name("services", key);
+        let image = service
+            .get("image")
+            .map_or_else(|| name.to_ascii_lowercase(), |image| image.text().to_owned());
+        build.needs.push(name);
+        Ok(format!("docker-image://{image}"))
     }
 
     /// An argument without a value takes that of the variable, or else the Dockerfile's default.

@@ -22,7 +22,10 @@ impl Converter<'_> {
             // Compose has no templates.
             "environment" if self.project.is_compose => {
                 spec.env =
-                    environment(node).iter().map(|it| weft_model::stack::literal(it)).collect()
+                    environment(node).iter().map(|it| weft_model::stack::literal(it)).collect();
+                // A name without a value removes the variable of the image.
+                let unset = node.entries().filter(|(_, value)| value.is_null());
+                spec.env.extend(unset.map(|(name, _)| name.to_owned()));
             }
             "environment" => spec.env = environment(node),
             "hostname" => spec.hostname = text,

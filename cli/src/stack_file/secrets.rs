@@ -19,11 +19,18 @@ impl Converter<'_> {
             if self.is_external(node) {
                 continue;
             }
+            let data = match self.content(node) {
+                Err(error) if self.project.is_compose && self.purpose != Purpose::Check => {
+                    self.deployment.unreadable.insert((kind, self.name(&section, key)), error);
+                    Vec::new()
+                }
+                content => content?,
+            };
             let spec = v1::SecretSpec {
                 kind: kind.into(),
                 name: self.name(&section, key),
                 labels: self.labels(node),
-                data: self.content(node)?,
+                data,
                 template: node.get("template_driver").is_some(),
             };
             self.deployment.budget.charge_for(node, spec.data.len())?;

@@ -124,6 +124,8 @@ impl Converter<'_> {
                 })?;
             }
             "depends_on" => spec.labels.extend(self.dependencies(node)),
+            // It governs the command, and is no setting of the service.
+            "pull_policy" => {}
             _ => self.container_key(spec.container.get_or_insert_default(), key, node)?,
         }
         Ok(())

@@ -1,5 +1,7 @@
 //! Files of Compose, with its meaning.
 
+mod data;
+mod images;
 mod life_cycle;
 mod selection;
 mod shop;
@@ -22,7 +24,10 @@ fn write(lab: &Lab, text: &str) {
 
 /// Returns a node with the image `app`, which declares the volume /data.
 fn project(name: &str, text: &str) -> Lab {
-    let lab = Lab::cluster(name, 1, 0);
+    project_in(Lab::cluster(name, 1, 0), text)
+}
+
+fn project_in(lab: Lab, text: &str) -> Lab {
     let base = "x-base: &base {image: app, init: true, deploy: {update_config: {monitor: 100ms}}}";
     write(&lab, &format!("{base}{text}"));
     sh(&lab, &format!("weft load -i {}", lab.image_archive("app:latest").display())).ok();

@@ -9,7 +9,7 @@ use weft_operations::volumes::unnamed::outside_of_configs;
 use weft_proto::v1;
 
 use crate::{
-    args::{image::Tool, stack::DeployFlags},
+    args::image::Tool,
     commands::{
         Context,
         image::{
@@ -21,22 +21,29 @@ use crate::{
     stack_file::{Build, Deployment},
 };
 
+#[derive(Clone, Copy)]
+pub(super) struct Options {
+    pub builder: Option<Tool>,
+    pub quiet: bool,
+    /// Whether no image is sent.
+    pub plan: bool,
+}
+
 pub(super) async fn build(
     client: &Client,
-    builder: Option<Tool>,
-    flags: &DeployFlags,
+    Options { builder, quiet, plan }: Options,
     deployment: &mut Deployment,
     context: &mut Context<'_>,
 ) -> Result {
     if deployment.builds.is_empty() {
         return Ok(());
     }
-    let (tool, quiet) = (choose(builder).await?, flags.wait.quiet);
+    let tool = choose(builder).await?;
     let mut to = Destination::of(client, "stack deploy", quiet).await?;
     to.built = true;
     // Nothing is sent before all builds have succeeded.
     let mut built = BTreeMap::<&Build, (&String, Vec<Packed>)>::new();
-    for (service, build) in &deployment.builds {
+    for (service, build) in in_order(&deployment.builds)? {
         if !built.contains_key(build) {
             let what = format!("build {service}");
             let images = images(tool, build, &to, quiet).await;
@@ -45,7 +52,7 @@ pub(super) async fn build(
             built.insert(build, (service, images));
         }
     }
-    if !flags.plan {
+    if !plan {
         for (service, images) in built.values() {
             for image in images {
                 let sent = to.send(&format!("send {service}"), image, context).await?;
@@ -79,7 +86,34 @@ pub(super) async fn build(
     Ok(())
 }
 
-async fn choose(wanted: Option<Tool>) -> Result<Builder> {
+/// Drops the builds that the services with these names do not need.
+pub(super) fn select(deployment: &mut Deployment, mut names: Vec<String>) {
+    let mut all = std::mem::take(&mut deployment.builds);
+    while let Some(name) = names.pop() {
+        if let Some(build) = all.remove(&name) {
+            names.extend_from_slice(&build.needs);
+            deployment.builds.insert(name, build);
+        }
+    }
+}
+
+/// Puts each build after those whose images it needs.
+fn in_order(builds: &BTreeMap<String, Build>) -> Result<Vec<(&String, &Build)>> {
+    let mut rest = Vec::from_iter(builds);
+    let mut ordered = Vec::new();
+    while let Some((first, _)) = rest.first() {
+        let free = rest
+            .iter()
+            .position(|(_, build)| rest.iter().all(|(other, _)| !build.needs.contains(other)));
+        let free = free.ok_or_else(|| {
+            CliError::refused(format!("build {first}"), "the `additional_contexts` form a cycle")
+        })?;
+        ordered.push(rest.remove(free));
+    }
+    Ok(ordered)
+}
+
+pub(super) async fn choose(wanted: Option<Tool>) -> Result<Builder> {
     let mut answers = Vec::new();
     for tool in Tool::ALL.into_iter().filter(|tool| wanted.is_none_or(|wanted| wanted == *tool)) {
         match tool.identify().await {
@@ -107,13 +141,14 @@ async fn images(
     }
     let (mut images, mut names) = (Vec::new(), vec![ImageName::parse(&build.image)?]);
     for platform in platforms {
-        let id =
-            tool.build(build, platform.as_deref(), quiet).await.map_err(
-                |error| match &platform {
-                    Some(platform) => format!("for {platform}: {error}"),
-                    None => error.to_string(),
-                },
-            )?;
+        let made = match build.is_done {
+            true => tool.find(&build.image).await,
+            false => tool.build(build, platform.as_deref(), quiet).await,
+        };
+        let id = made.map_err(|error| match &platform {
+            Some(platform) => format!("for {platform}: {error}"),
+            None => error.to_string(),
+        })?;
         let image = Packed::all_in(tool.save(&id).await?, &of_nodes, scratch)?.pop();
         let image = image.ok_or("no image was saved")?;
         // The cache of some releases of Buildah and Podman ignores the platform.

@@ -91,7 +91,10 @@ pub(super) async fn send(
     let pruned =
         changes.iter().filter(|it| matches!(it.action(), StackAction::Remove | StackAction::InUse));
     let pruned = pruned.map(|change| change.id.clone()).collect();
-    let in_use = print_changes(changes, flags.plan, "file", context)?;
+    let in_use = match request.run_of.is_empty() {
+        true => print_changes(changes, flags.plan, "file", context)?,
+        false => print_made(changes, context)?,
+    };
     Ok(Deployed { request, before, pruned, in_use })
 }
 
@@ -120,6 +123,15 @@ pub struct Deployed {
 }
 
 impl Deployed {
+    /// Leaves the services that were running already out of the wait, and the one that `run` is for.
+    pub fn only_started(mut self) -> Self {
+        let v1::DeployStackRequest { services, run_of, .. } = &mut self.request;
+        services.retain(|spec| {
+            spec.name != *run_of && self.before.get(&spec.name).is_none_or(|old| old.stopped)
+        });
+        self
+    }
+
     /// Waits until the services have converged, unless the flags say otherwise.
     pub async fn wait(
         self,
@@ -182,12 +194,13 @@ pub(super) async fn pin_images(
             return Err(error.or_hint("add --build, or give the service an `image`"));
         }
         let is_built = spec.container.as_ref().is_some_and(|it| it.image_pin.is_some());
-        let no_resolve_image = match flags.resolve_image {
-            _ if is_built || is_unbuilt => true,
-            ResolveImage::Always => false,
-            ResolveImage::Changed => old == Some(image.as_str()),
-            ResolveImage::Never => true,
-        };
+        let no_resolve_image =
+            match deployment.policies.get(&spec.name).unwrap_or(&flags.resolve_image) {
+                _ if is_built || is_unbuilt => true,
+                ResolveImage::Always => false,
+                ResolveImage::Changed => old == Some(image.as_str()),
+                ResolveImage::Never => true,
+            };
         let args = PinArgs { no_resolve_image, with_registry_auth: flags.with_registry_auth };
         let missing = pin::Missing::of(spec, flags.wait.detach);
         // Only the service of a user may get another answer than the others.

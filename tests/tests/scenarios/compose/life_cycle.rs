@@ -82,3 +82,57 @@ volumes: {named: }
     assert_eq!(found, "/named/mark");
     until_ok(&lab, "test $(weft volume ls -q | wc -l) = 3");
 }
+
+#[test]
+fn stopped_containers_keep_their_files_until_rm() {
+    let lab = project(
+        "compose-stop",
+        "
+services:
+  db: *base
+  app: {<<: *base, depends_on: [db]}
+",
+    );
+    sh(&lab, "weft compose up; weft compose exec db touch /mark").ok();
+    for start in ["start app", "up", "restart"] {
+        sh(&lab, "weft compose stop; weft service ls").prints(&["0/0 (stopped)"]);
+        assert_eq!(sh(&lab, "weft ps -q").ok(), "");
+        sh(&lab, &format!("weft compose cp compose.yaml db:/sent; weft compose {start}")).ok();
+        sh(&lab, "weft compose exec db sh -c 'ls /mark && rm /sent'").ok();
+    }
+    until_ok(&lab, "weft compose exec app ping -c1 -W1 myapp-db-1");
+    assert_eq!(sh(&lab, "weft stack history --format '{{.Release}}' myapp").ok(), "1");
+    sh(&lab, "weft compose stop db; echo n | weft compose rm; weft service inspect myapp_db; weft compose rm -f").ok();
+    assert_eq!(sh(&lab, "weft service ls --format '{{.Name}}'").ok(), "myapp_app");
+}
+
+#[test]
+fn one_off_command_has_the_present_files_and_releases_nothing() {
+    let lab = project(
+        "compose-files-run",
+        "
+services:
+  app: {<<: *base, environment: [WORD], volumes: ['./sql:/sql:ro', 'out:/out']}
+  other: {<<: *base, volumes: ['./sql:/sql:ro']}
+volumes: {out: }
+",
+    );
+    sh(&lab, "mkdir sql; echo 1 >sql/step; echo WORD=old >.env; weft compose up").ok();
+    let tasks = sh(&lab, "weft compose ps -q").ok();
+    let show = "app sh -c 'echo $WORD $(cat /sql/step)'";
+    assert_eq!(
+        sh(&lab, &format!("echo 2 >sql/step; echo WORD=new >.env; weft compose run {show}")).ok(),
+        "new 2"
+    );
+    let job = sh(
+        &lab,
+        "weft compose run -d app sh -c 'until test -e /out/go; do sleep 0.1; done; echo late'",
+    )
+    .ok();
+    sh(&lab, "weft compose exec app touch /out/go").ok();
+    until_ok(&lab, &format!("weft service logs {job} | grep late"));
+    assert_eq!(sh(&lab, "weft compose ps -q").ok(), tasks);
+    sh(&lab, "echo 23 >sql/step; weft compose restart 2>&1").prints(&["myapp_app keeps the files"]);
+    assert_eq!(sh(&lab, &format!("weft compose exec {show}")).ok(), "old 1");
+    sh(&lab, "weft compose up; weft compose exec other grep 2 /sql/step").ok();
+}

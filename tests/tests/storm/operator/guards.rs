@@ -63,6 +63,8 @@ impl Guards {
         let is_in_force = outcome.is_complete() && outcome.is_calm;
         match words[..] {
             _ if outcome.is_deployment() => self.hears_deployment(outcome, stack),
+            // These deploy a part of the file, or start none of it.
+            ["compose", "scale" | "create", ..] => self.forget(),
             ["service", "update", "--egress", "none", service]
                 if service == stack.service("db") =>
             {

@@ -115,6 +115,18 @@ fn asked(outcome: &Outcome, stack: &Stack, name: &str, before: Wanted) -> Option
         ["compose", "down", key] => {
             (name.strip_prefix("shop_") == Some(key)).then_some(Wanted::Absent)
         }
+        ["compose", "rm", .., key] if name.strip_prefix("shop_") == Some(key) => {
+            Some(Wanted::Absent)
+        }
+        ["compose", "scale" | "create", ..] if is_in_stack => Some(Wanted::Unknown),
+        // A stopped service is listed without replicas.
+        ["compose", "stop", ..] if is_in_stack => Some(rolled_back),
+        ["compose", "start" | "restart" | "run", ..]
+            if is_in_stack && before == Wanted::Replicas(0) =>
+        {
+            Some(Wanted::Present)
+        }
+        ["service", "scale", ..] if outcome.said.contains("is stopped") => None,
         ["stack", "rollback", ..] if is_in_stack => Some(rolled_back),
         ["compose", "run", .., key] if name.strip_prefix("shop_") == Some(key) => match before {
             _ if !outcome.is_alone => Some(Wanted::Unknown),

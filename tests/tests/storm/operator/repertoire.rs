@@ -95,7 +95,12 @@ const STACKS: Lines = &[
     ),
     (
         1,
-        "$compose {restart|up --force-recreate|exec $wait web true|run --entrypoint true web|cp stack.yml web:/}",
+        "$compose {restart|up --force-recreate|exec $wait web true|run $wait --rm --entrypoint true web|cp stack.yml web:/}",
+    ),
+    (1, "$compose stop {|db|web}; $compose {start|restart|up}"),
+    (
+        1,
+        "$compose {rm --force --stop db|pull --ignore-pull-failures|scale web=3|create $wait}; $compose up",
     ),
     (
         2,
@@ -307,6 +312,6 @@ pub const EXCUSED: &[(&str, &str)] = &[
     ("the lab runs it at each start of a host", "daemon"),
     ("it acts on hosts of its own, not on this cluster", "lab"),
     ("it sets up empty hosts", "cluster up"),
-    ("it needs Docker or another container runtime", "import swarm, network plugin"),
+    ("it needs Docker or another container runtime", "import swarm, network plugin, compose build"),
     ("it needs an ACME server that has refused an order", "route retry"),
 ];

@@ -183,15 +183,16 @@ impl World {
 
     /// Returns what a command that waits for its work has not done.
     fn left_undone(&self, line: &str) -> Option<&'static str> {
+        let still_runs = |service: &str| {
+            let ledgers = LEDGERS.iter().flat_map(|volume| self.ledgers(volume));
+            let runs = ledgers.filter_map(service_of).any(|name| name == service);
+            // No command waits for a node that is away.
+            let ready = self.nodes().ok()?.1.iter().filter(|it| it.status == "Ready").count();
+            (ready == HOSTS.count() && runs).then_some("its ledger still runs")
+        };
         match Vec::from_iter(line.split(' '))[..] {
-            ["service", "scale", change] => {
-                let service = change.strip_suffix("=0")?;
-                let ledgers = LEDGERS.iter().flat_map(|volume| self.ledgers(volume));
-                let runs = ledgers.filter_map(service_of).any(|name| name == service);
-                // No command waits for a node that is away.
-                let ready = self.nodes().ok()?.1.iter().filter(|it| it.status == "Ready").count();
-                (ready == HOSTS.count() && runs).then_some("its ledger still runs")
-            }
+            ["service", "scale", change] => still_runs(change.strip_suffix("=0")?),
+            ["compose", .., "stop", "db"] => still_runs("shop_db"),
             ["volume", "move", volume @ ("data" | "files"), node] => {
                 let is_owed = self.witness.accounts[volume].owed.count() > 0;
                 (is_owed && !self.keepers(volume).contains(&number(node)))

@@ -24,7 +24,16 @@ pub(super) struct Hole {
 
 pub(super) fn pack(root: &Path, holes: &BTreeMap<PathBuf, Hole>) -> io::Result<Vec<u8>> {
     let mut archive = Builder::new(Vec::new());
-    let mut open = vec![(root.canonicalize()?, PathBuf::new())];
+    let mut open = Vec::new();
+    if root.try_exists()? {
+        open.push((root.canonicalize()?, PathBuf::new()));
+    } else {
+        archive.append_data(
+            &mut header(EntryType::Directory, None, 0),
+            ARCHIVE_ROOT,
+            io::empty(),
+        )?;
+    }
     while let Some((path, inner)) = open.pop() {
         let named = |error: io::Error| io::Error::other(format!("{}: {error}", path.display()));
         let (found, name) = (path.symlink_metadata().map_err(named)?, entry_name(&inner));

@@ -29,12 +29,12 @@ pub(super) async fn run(
     };
     match (copy::split(&args.source), copy::split(&args.destination)) {
         ((Some(key), from), (None, to)) => {
-            let tasks = running(client, source, key, args.index).await?;
+            let tasks = containers(client, source, key, args.index).await?;
             copy::cp(client, &between(format!("{}:{from}", tasks[0].id), to.to_owned()), context)
                 .await
         }
         ((None, from), (Some(key), to)) => {
-            let tasks = running(client, source, key, args.index).await?;
+            let tasks = containers(client, source, key, args.index).await?;
             if from == copy::STREAM && tasks.len() > 1 {
                 let why = format!(
                     "standard input can go to only one task, and {key} has {}",
@@ -53,7 +53,7 @@ pub(super) async fn run(
 }
 
 /// Returns at least one task, in the order of the slots.
-async fn running(
+async fn containers(
     client: &Client,
     source: &Source,
     key: &str,
@@ -62,7 +62,15 @@ async fn running(
     let service = deployed(client, source, &[key.to_owned()]).await?.pop().unwrap_or_default().name;
     let request = v1::ListTasksRequest { service, ..Default::default() };
     let mut tasks = service::tasks(client, WHAT, request).await?;
-    tasks.retain(|task| has_container(task) && slot.is_none_or(|slot| task.slot == slot));
+    if !tasks.iter().any(is_wanted) {
+        // The last task of each slot of a stopped service has the files.
+        tasks.retain(|task| task.status.iter().any(|status| status.exit_code.is_some()));
+        sort(&mut tasks);
+        tasks.dedup_by(|older, newer| older.name == newer.name);
+    } else {
+        tasks.retain(has_container);
+    }
+    tasks.retain(|task| slot.is_none_or(|slot| task.slot == slot));
     if tasks.is_empty() {
         let place = slot.map(|slot| format!(" in slot {slot}")).unwrap_or_default();
         return Err(CliError::refused(WHAT, format!("{key} has no running task{place}"))

@@ -13,7 +13,10 @@ use weft_model::{
 };
 use weft_proto::v1;
 
-use super::mounts::{derived_name, volume};
+use super::{
+    mounts::{mounts_of, volume},
+    names::derived_name,
+};
 use crate::{
     commands::{Context, unnamed_volumes::credentials_for},
     error::{CliError, Result},
@@ -22,10 +25,6 @@ use crate::{
 /// End of the name of a volume that each replica has for itself.
 pub(super) const SLOT: &str = ".{{.Task.Slot}}";
 const MAX_ERROR_RATIO: f64 = 0.05;
-
-pub(super) fn mounts_of(spec: &v1::ServiceSpec) -> &[v1::Mount] {
-    spec.container.as_ref().map_or(&[], |it| &it.mounts)
-}
 
 /// Returns the paths that a new image declares as volumes.
 pub(super) async fn declared_volumes(

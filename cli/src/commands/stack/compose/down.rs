@@ -6,23 +6,70 @@ mod volumes;
 use std::collections::BTreeSet;
 
 use weft_client::Client;
-use weft_docker_types::values;
 
 use self::plan::{Member, Plan};
-use super::{no_such_service, project::Source, selection::Selection};
+use super::{
+    life_cycle,
+    project::Source,
+    selection::{self, Selection, no_such_service},
+};
 use crate::{
-    args::{compose::DownArgs, stack::StackRmArgs},
+    args::{
+        compose::{DownArgs, RmArgs},
+        stack::StackRmArgs,
+    },
     commands::{
         Context,
         notices::{self, warn},
         stack::{remove, services_of},
-        unnamed_volumes,
+        terminal, unnamed_volumes,
     },
     error::Result,
     stack_file::compose_name,
 };
 
 const WHAT: &str = "compose down";
+
+/// `weft compose rm`: removes the services that have no running task.
+pub(super) async fn remove_stopped(
+    client: &Client,
+    source: &Source,
+    args: &RmArgs,
+    context: &mut Context<'_>,
+) -> Result {
+    let project = source.name()?;
+    let mut named = BTreeSet::new();
+    for spec in selection::selected(client, source, &args.services, context).await? {
+        // A job with a schedule is at work between its runs too.
+        let is_idle = spec.schedule.is_none()
+            && !life_cycle::tasks(client, &spec.name).await?.iter().any(life_cycle::is_active);
+        if args.stop || is_idle {
+            named.insert(spec.name);
+        }
+    }
+    if named.is_empty() {
+        return context.line("No stopped containers");
+    }
+    let question = format!("Going to remove {}", Vec::from_iter(named.iter().cloned()).join(", "));
+    if !args.force && !terminal::confirm(context, &question)? {
+        return Ok(());
+    }
+    let files = args.volumes.then(|| source.load(&args.services, &mut Vec::new())).transpose()?;
+    let members = services_of(client, "compose rm", &project).await?.into_iter().map(Member::from);
+    let selection = Selection::Files { active: named.clone(), inactive: BTreeSet::new() };
+    let plan = Plan::new(members.collect(), &selection, &named, false);
+    notices::hold(context);
+    carry_out(client, &project, &plan, context).await?;
+    let Some(project) = &files else { return Ok(()) };
+    let choice = volumes::Choice {
+        project,
+        selection: &selection,
+        named: &named,
+        plan: &plan,
+        only_unnamed: true,
+    };
+    volumes::delete(client, &choice, context).await
+}
 
 pub(super) async fn run(
     client: &Client,
@@ -52,7 +99,7 @@ pub(super) async fn run(
         members,
         &selection,
         &named,
-        args.remove_orphans || always_removes_orphans(source),
+        args.remove_orphans || source.is_set("COMPOSE_REMOVE_ORPHANS"),
     );
     for member in plan.staying.iter().filter(|member| named.is_empty() && member.parent().is_none())
     {
@@ -74,18 +121,12 @@ pub(super) async fn run(
                 selection: &selection,
                 named: &named,
                 plan: &plan,
+                only_unnamed: false,
             };
             volumes::delete(client, &choice, context).await
         }
         None => Ok(()),
     }
-}
-
-fn always_removes_orphans(source: &Source) -> bool {
-    source.load(&[], &mut Vec::new()).is_ok_and(|project| {
-        let value = project.file.variables.get("COMPOSE_REMOVE_ORPHANS");
-        value.is_some_and(|text| values::boolean(text) == Ok(true))
-    })
 }
 
 async fn carry_out(
@@ -94,6 +135,20 @@ async fn carry_out(
     plan: &Plan,
     context: &mut Context<'_>,
 ) -> Result {
+    for member in &plan.staying {
+        for name in member
+            .dependencies()
+            .filter(|name| plan.removed().any(|other| other.spec.name == *name))
+        {
+            warn(
+                &format!(
+                    "{name} will return with another address; restart {} then, if it looks up names only once",
+                    member.spec.name
+                ),
+                context,
+            )?;
+        }
+    }
     for (position, step) in plan.steps.iter().enumerate() {
         if plan.ends_project && position + 1 == plan.steps.len() {
             // The last services go with the stack.

@@ -1,53 +1,35 @@
 //! Replaces the mounts of paths in the project, which no node has: files by a config, and a directory
 //! for data by a volume.
 
+mod tree;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs,
-    path::{Component, Path, PathBuf},
+    os::unix::fs::MetadataExt as _,
+    path::{Path, PathBuf},
 };
 
-use sha2::{Digest as _, Sha256};
 use weft_compose::{CONTENT, Diagnostic, Node, Result};
 use weft_docker_types::text::size;
-use weft_model::{secret::ARCHIVE_LABEL, spec::SHARED_LABEL, stack};
+use weft_model::{
+    secret::ARCHIVE_LABEL,
+    spec::SHARED_LABEL,
+    stack::{self, FirstOwner},
+};
 use weft_proto::v1;
 
-use super::{archive, project::Project};
+pub(super) use self::tree::Present;
+use self::tree::{Tree, has_files};
+use super::{
+    archive,
+    names::{derived_name, relative},
+    project::Project,
+};
 
-/// Label of a volume with the directory that it stands for.
-pub(super) const DIRECTORY: &str = "weft.compose.directory";
 /// Compressed size of all files. A deployment is one entry of the log, of at most 1 MiB.
 const SENT_MAX: usize = 900 << 10;
-/// Length at which a derived name is cut, before its hash.
-const STEM_MAX: usize = 55;
 const WAY_OUT: &str = "COPY the files into the image and remove the mount; for data that the service \
                        writes, use the long form with `x-weft-content: data`";
-const DATA_WORDS: [&str; 14] = [
-    "backup",
-    "backups",
-    "cache",
-    "database",
-    "db",
-    "downloads",
-    "letsencrypt",
-    "log",
-    "logs",
-    "media",
-    "state",
-    "storage",
-    "upload",
-    "uploads",
-];
-const DATA_FILES: [&str; 5] = [".db", ".sqlite", ".sqlite3", ".rdb", "acme.json"];
-
-/// Names of the volumes of the cluster.
-pub(super) struct Volumes {
-    pub all: BTreeSet<String>,
-    /// The volumes that a deployed service mounts read-only.
-    pub read: BTreeSet<String>,
-}
-
 /// A mount of a path in the project.
 struct Use<'a> {
     /// Position of its service.
@@ -65,102 +47,337 @@ impl Use<'_> {
     }
 }
 
-/// Returns a line for each path that says what it has become.
+/// A directory of the project that a volume stands for.
+pub(super) struct Directory {
+    pub path: PathBuf,
+    /// The path as the files have it.
+    pub shown: String,
+    pub volume: String,
+    pub is_new: bool,
+    pub has_files: bool,
+}
+
+pub(super) struct Replaced {
+    /// A line for each path that says what it has become.
+    pub lines: Vec<String>,
+    pub directories: Vec<Directory>,
+}
+
 pub(super) fn replace(
     project: &Project,
-    volumes: &Volumes,
+    present: &Present<'_>,
     request: &mut v1::DeployStackRequest,
     warnings: &mut Vec<Diagnostic>,
-) -> Result<Vec<String>> {
-    let (all, mut lines, mut data) = (uses(project, warnings), Vec::new(), BTreeSet::new());
-    let specs = request.services.clone();
-    for (&path, uses) in &all {
-        let (shown, first) = (relative(path, &project.directory), uses[0].node);
-        let name = derived_name(&project.name, &shown);
-        let has_volume = volumes.all.contains(&name);
-        let is_written_elsewhere = match has_inactive_writer(project, path) {
-            // Readers that get files today must not get an empty volume instead.
-            true => is_empty(path) || volumes.read.contains(&name),
-            false => is_empty(path) && has_volume,
-        };
-        if !is_data(path, uses, has_volume, is_written_elsewhere)? {
-            continue;
-        }
-        let is_apart = |outer: &&&Path| {
-            path.starts_with(outer)
-                && all[**outer].iter().chain(uses).any(|it| it.service != uses[0].service)
-        };
-        if let Some(outer) = data.iter().find(is_apart) {
-            let outer = relative(outer, &project.directory);
-            let hint = format!("mount {outer} in both services, or use absolute paths on one node");
-            return Err(first
-                .diagnostic(format!(
-                    "{shown} is part of {outer}, and a volume cannot be part of another"
-                ))
-                .hint(hint));
-        }
-        if !is_empty(path) {
-            warnings.push(first.diagnostic(format!("{shown} is taken for data, so its files are not sent; copy them with `weft cp`, or mount it with :ro to send them with each release")));
-        } else if !path.exists() && (path.extension().is_some() || !uses.iter().any(Use::writes)) {
-            warnings.push(
-                first.diagnostic(format!("{shown} does not exist, and becomes an empty directory")),
-            );
-        }
-        let is_shared = uses.iter().any(|it| it.node.flag("x-weft-shared"));
-        for usage in uses {
-            let mut new = v1::Mount {
-                read_only: !usage.writes(),
-                ..volume(&project.name, name.clone(), usage.target())
-            };
-            new.volume_labels.insert(DIRECTORY.to_owned(), shown.clone());
-            new.volume_labels
-                .extend(is_shared.then(|| (SHARED_LABEL.to_owned(), true.to_string())));
-            unmounted(request, usage).mounts.push(new);
-        }
-        lines.push(format!("{shown}: data, in volume {name}"));
-        data.insert(path);
+) -> Result<Replaced> {
+    let replacer = Replacer {
+        project,
+        present,
+        tree: Tree::of(project, present)?,
+        all: uses(project, warnings),
+        specs: request.services.clone(),
+    };
+    let mut lines = replacer.mount_data(request, warnings);
+    lines.extend(replacer.send_files(request, warnings)?);
+    lines.extend(replacer.mount_inner_data(request, warnings));
+    replacer.gather_for_profiles(request);
+    replacer.warn_of_other_projects(warnings);
+    let directories = replacer.tree.volumes.into_iter().map(|(path, volume)| Directory {
+        shown: relative(&path, &project.directory),
+        is_new: !present.volumes.contains(&volume),
+        has_files: has_files(&path),
+        path,
+        volume,
+    });
+    Ok(Replaced { lines, directories: directories.collect() })
+}
+
+struct Replacer<'a> {
+    project: &'a Project,
+    present: &'a Present<'a>,
+    tree: Tree,
+    all: BTreeMap<&'a Path, Vec<Use<'a>>>,
+    /// The services with the mounts of the files.
+    specs: Vec<v1::ServiceSpec>,
+}
+
+impl Replacer<'_> {
+    fn shown(&self, path: &Path) -> String {
+        relative(path, &self.project.directory)
     }
-    let mut room = SENT_MAX;
-    for (&path, uses) in all.iter().filter(|(path, _)| !data.contains(*path)) {
-        let shown = relative(path, &project.directory);
-        let name = derived_name(&project.name, &shown);
-        let refusal =
-            |why| uses[0].node.diagnostic(format!("cannot send {shown}: {why}")).hint(WAY_OUT);
-        let content = archive::pack(path, &holes(path, uses, &specs, &data))
-            .map_err(|error| refusal(error.to_string()))?;
-        let too_large = || {
-            refusal(format!(
-                "the files of a project may have {} KiB when compressed",
-                SENT_MAX >> 10
-            ))
+
+    fn mount_data(
+        &self,
+        request: &mut v1::DeployStackRequest,
+        warnings: &mut Vec<Diagnostic>,
+    ) -> Vec<String> {
+        let mut lines = Vec::new();
+        for (&path, uses) in self.all.iter().filter(|(path, _)| self.tree.data.contains(**path)) {
+            let Some(mount) = self.mount_of(path) else { continue };
+            let shown = self.shown(path);
+            let is_part = !mount.volume_subpath.is_empty();
+            if self.present.volumes.contains(&mount.source) && has_files(path) {
+                warnings.push(uses[0].node.diagnostic(format!(
+                    "{shown} is data of the cluster, so the files here are not used; see `x-weft-content`"
+                )));
+            } else if !path.exists() && path.extension().is_some() {
+                warnings.push(
+                    uses[0].node.diagnostic(format!(
+                        "{shown} does not exist, and becomes an empty directory"
+                    )),
+                );
+            }
+            for usage in uses {
+                unmounted(request, usage).mounts.push(v1::Mount {
+                    target: usage.target().to_owned(),
+                    read_only: !usage.writes(),
+                    ..mount.clone()
+                });
+            }
+            lines.push(format!(
+                "{shown}: data, {} volume {}",
+                if is_part { "part of" } else { "in" },
+                mount.source
+            ));
+        }
+        lines
+    }
+
+    /// Returns the mount of a path that is data, without a target.
+    fn mount_of(&self, path: &Path) -> Option<v1::Mount> {
+        let (directory, name) = self.tree.volume_of(path)?;
+        let uses = self.all.get(path).map_or(&[][..], Vec::as_slice);
+        let mut mount = volume(&self.project.name, name.clone(), "");
+        mount.volume_subpath = path.strip_prefix(directory).ok()?.display().to_string();
+        mount.volume_labels.insert(stack::DIRECTORY.to_owned(), self.shown(directory));
+        if uses.iter().any(|usage| usage.node.flag("x-weft-shared")) {
+            mount.volume_labels.insert(SHARED_LABEL.to_owned(), true.to_string());
+        }
+        if let Some(owner) = self.first_owner(path, &mount, uses) {
+            mount.volume_labels.insert(FirstOwner::LABEL.to_owned(), owner.to_label());
+            // The image would give the directory to its own user.
+            mount.volume_nocopy = self.runs_as(uses, owner);
+        }
+        Some(mount)
+    }
+
+    /// Returns whether the `user` of a service has the number of the owner or of the group.
+    fn runs_as(&self, uses: &[Use<'_>], owner: FirstOwner) -> bool {
+        uses.iter().flat_map(|usage| &self.specs[usage.service].container).any(|container| {
+            let (user, group) = container.user.split_once(':').unwrap_or((&container.user, ""));
+            user.parse() == Ok(owner.user)
+                || (group.parse() == Ok(owner.group) && owner.mode & 0o020 != 0)
+        })
+    }
+
+    fn first_owner(&self, path: &Path, mount: &v1::Mount, uses: &[Use<'_>]) -> Option<FirstOwner> {
+        // Another checkout has other owners, and must replace no task.
+        let is_same = |old: &&v1::Mount| {
+            old.source == mount.source && old.volume_subpath == mount.volume_subpath
         };
-        room = room.checked_sub(content.len()).ok_or_else(too_large)?;
-        lines.push(format!(
-            "{shown}: files, sent read-only in config {name} ({})",
-            size::human(content.len() as u64)
-        ));
-        for usage in uses {
-            let (source, target) = (name.clone(), usage.target().trim_end_matches('/').to_owned());
-            unmounted(request, usage).configs.push(v1::SecretReference {
-                source,
-                target,
-                ..Default::default()
+        if let Some(old) = self.present.mounts().find(is_same) {
+            return FirstOwner::of(&old.volume_labels);
+        }
+        let is_new =
+            !self.present.volumes.contains(&mount.source) || !mount.volume_subpath.is_empty();
+        // Root without capabilities writes only what it owns.
+        let mut containers = uses.iter().flat_map(|usage| &self.specs[usage.service].container);
+        let needs_root =
+            containers.any(|container| container.user.is_empty() && !container.cap_drop.is_empty());
+        let found = path.metadata().ok().filter(|_| !needs_root)?;
+        let owner =
+            FirstOwner { user: found.uid(), group: found.gid(), mode: found.mode() & 0o7777 };
+        let is_usual = owner == FirstOwner { user: 0, group: 0, mode: 0o755 };
+        (!is_usual && (is_new || self.runs_as(uses, owner))).then_some(owner)
+    }
+
+    /// Lets the services that mount a directory see the volumes inside it.
+    fn mount_inner_data(
+        &self,
+        request: &mut v1::DeployStackRequest,
+        warnings: &mut Vec<Diagnostic>,
+    ) -> Vec<String> {
+        let mut lines = Vec::new();
+        for (&path, usage) in
+            self.all.iter().flat_map(|(path, uses)| uses.iter().map(move |usage| (path, usage)))
+        {
+            let spec = &self.specs[usage.service];
+            for (directory, inner) in self.tree.inside(path) {
+                let target = Path::new(usage.target()).join(inner);
+                let is_covered = mounts_of(spec).iter().any(|other| {
+                    target.starts_with(&other.target)
+                        && !Path::new(usage.target()).starts_with(&other.target)
+                });
+                let Some(mount) = self
+                    .mount_of(directory)
+                    .filter(|_| !is_covered && !tree::leads_out(directory, path))
+                else {
+                    continue;
+                };
+                let shown = self.shown(directory);
+                let is_data = self.tree.data.contains(path);
+                // A program that runs from the source code must not be tied to the node of its database.
+                if !is_data && self.project.directory.starts_with(path) {
+                    warnings.push(usage.node.diagnostic(format!(
+                        "{} does not see the data in {shown} here; if it must, mount that too",
+                        spec.name
+                    )));
+                    continue;
+                }
+                let target = target.display().to_string();
+                lines.push(format!("{shown}: also at {target} of {}", spec.name));
+                let container = request.services[usage.service].container.get_or_insert_default();
+                container.mounts.push(v1::Mount {
+                    target,
+                    read_only: !(is_data && usage.writes()),
+                    ..mount
+                });
+            }
+        }
+        lines
+    }
+
+    /// Keeps together the volumes and the host that a service of an inactive profile will need at once.
+    /// The managers do not know that service, and would spread them.
+    fn gather_for_profiles(&self, request: &mut v1::DeployStackRequest) {
+        let named = self.project.own_volumes();
+        let mut gathered = BTreeSet::new();
+        for service in self.project.file.inactive.values() {
+            let mut volumes = BTreeSet::new();
+            let mut needs_host =
+                service.text_of("network_mode") == "host" || service.get("devices").is_some();
+            for mount in service.items_of("volumes") {
+                let source = mount.text_of("source");
+                if mount.text_of("type") != "bind" {
+                    volumes.extend(named.get(source));
+                } else if mount.get(CONTENT).is_none() {
+                    needs_host |= !stack::ON_EVERY_HOST.contains(&source);
+                } else {
+                    let paths = self
+                        .tree
+                        .inside(Path::new(source))
+                        .map(|(directory, _)| directory)
+                        .chain([Path::new(source)]);
+                    volumes.extend(
+                        paths.filter_map(|path| self.tree.volume_of(path)).map(|(_, name)| name),
+                    );
+                }
+            }
+            if needs_host || volumes.len() > 1 {
+                gathered.append(&mut volumes);
+            }
+        }
+        for spec in &mut request.services {
+            let had_label = self
+                .present
+                .services
+                .iter()
+                .any(|old| old.name == spec.name && old.labels.contains_key(stack::NEAR_HOST));
+            if had_label || mounts_of(spec).iter().any(|mount| gathered.contains(&mount.source)) {
+                spec.labels.insert(stack::NEAR_HOST.to_owned(), true.to_string());
+            }
+        }
+    }
+
+    fn warn_of_other_projects(&self, warnings: &mut Vec<Diagnostic>) {
+        for (path, uses) in
+            self.all.iter().filter(|(path, _)| !path.starts_with(&self.project.directory))
+        {
+            let shown = self.shown(path);
+            let is_data = self.tree.data.contains(*path)
+                || self
+                    .present
+                    .mounts()
+                    .any(|mount| mount.volume_labels.get(stack::DIRECTORY) == Some(&shown));
+            if is_data {
+                warnings.push(uses[0].node.diagnostic(format!(
+                    "each project has its own {shown}; to share data, use an external volume"
+                )));
+            }
+        }
+    }
+
+    /// Returns what may surprise about a path that was taken for files.
+    fn doubt(&self, path: &Path, uses: &[Use<'_>]) -> Option<String> {
+        let shown = self.shown(path);
+        let name = derived_name(&self.project.name, &shown);
+        let volume =
+            self.tree.volume_of(path).map(|(_, volume)| volume).or(self.present.volumes.get(&name));
+        if let Some(volume) = volume {
+            Some(format!(
+                "{shown} is sent from here, and does not show what is written to volume {volume}; choose with `x-weft-content`"
+            ))
+        } else if !path.exists() && self.tree.inside(path).next().is_none() {
+            Some(format!("{shown} does not exist, and becomes an empty directory"))
+        } else if path.is_dir() && uses.iter().any(Use::writes) && !self.present.has_config(&name) {
+            Some(format!(
+                "{shown} is mounted read-only; if the service writes there, set `x-weft-content: data`"
+            ))
+        } else {
+            None
+        }
+    }
+
+    fn send_files(
+        &self,
+        request: &mut v1::DeployStackRequest,
+        warnings: &mut Vec<Diagnostic>,
+    ) -> Result<Vec<String>> {
+        let Self { project, tree, all, specs, .. } = self;
+        let mut lines = Vec::new();
+        let mut room = SENT_MAX;
+        for (&path, uses) in all.iter().filter(|(path, _)| !tree.data.contains(**path)) {
+            if uses.iter().all(|usage| usage.node.text_of(CONTENT) == "auto") {
+                warnings.extend(self.doubt(path, uses).map(|text| uses[0].node.diagnostic(text)));
+            } else if !path.exists() {
+                return Err(uses[0]
+                    .node
+                    .diagnostic(format!("cannot send {}: it does not exist", self.shown(path))));
+            }
+            let shown = relative(path, &project.directory);
+            let name = derived_name(&project.name, &shown);
+            let refusal =
+                |why| uses[0].node.diagnostic(format!("cannot send {shown}: {why}")).hint(WAY_OUT);
+            let content = archive::pack(path, &holes(path, uses, specs, tree))
+                .map_err(|error| refusal(error.to_string()))?;
+            let too_large = || {
+                refusal(format!(
+                    "the files of a project may have {} KiB when compressed",
+                    SENT_MAX >> 10
+                ))
+            };
+            room = room.checked_sub(content.len()).ok_or_else(too_large)?;
+            lines.push(format!(
+                "{shown}: files, sent read-only in config {name} ({})",
+                size::human(content.len() as u64)
+            ));
+            for usage in uses {
+                let (source, target) =
+                    (name.clone(), usage.target().trim_end_matches('/').to_owned());
+                unmounted(request, usage).configs.push(v1::SecretReference {
+                    source,
+                    target,
+                    ..Default::default()
+                });
+            }
+            let labels = [
+                (stack::NAMESPACE.to_owned(), project.name.clone()),
+                (ARCHIVE_LABEL.to_owned(), shown),
+            ]
+            .into();
+            request.secrets.push(v1::SecretSpec {
+                kind: v1::SecretKind::Config.into(),
+                name,
+                labels,
+                data: content,
+                template: false,
             });
         }
-        let labels = [
-            (stack::NAMESPACE.to_owned(), project.name.clone()),
-            (ARCHIVE_LABEL.to_owned(), shown),
-        ]
-        .into();
-        request.secrets.push(v1::SecretSpec {
-            kind: v1::SecretKind::Config.into(),
-            name,
-            labels,
-            data: content,
-            template: false,
-        });
+        Ok(lines)
     }
-    Ok(lines)
+}
+
+pub(super) fn mounts_of(spec: &v1::ServiceSpec) -> &[v1::Mount] {
+    spec.container.as_ref().map_or(&[], |container| &container.mounts)
 }
 
 fn uses<'a>(
@@ -184,15 +401,6 @@ fn uses<'a>(
     all
 }
 
-fn has_inactive_writer(project: &Project, path: &Path) -> bool {
-    let mut mounts = project.file.inactive.values().flat_map(|service| service.items_of("volumes"));
-    mounts.any(|mount| {
-        matches!(mount.text_of(CONTENT), "auto" | "data")
-            && Path::new(mount.text_of("source")) == path
-            && !mount.flag("read_only")
-    })
-}
-
 /// Returns the container of a use, without its bind mount.
 fn unmounted<'a>(
     request: &'a mut v1::DeployStackRequest,
@@ -203,66 +411,12 @@ fn unmounted<'a>(
     container
 }
 
-/// Neither mistake loses data: files are read-only, and a volume is never written by a deployment.
-fn is_data(
-    path: &Path,
-    uses: &[Use<'_>],
-    has_volume: bool,
-    is_written_elsewhere: bool,
-) -> Result<bool> {
-    let told = uses.iter().map(|it| it.node.text_of(CONTENT)).find(|it| *it != "auto");
-    let (writer, name) = (
-        uses.iter().find(|it| it.writes()),
-        path.file_name().unwrap_or_default().to_string_lossy(),
-    );
-    if path.is_file() {
-        let is_written = writer.is_some() && DATA_FILES.iter().any(|end| name.ends_with(end));
-        let hint = "mount its directory, which becomes a volume; or add :ro to send the file";
-        return match told.map_or(is_written, |it| it == "data") {
-            true => Err(writer
-                .unwrap_or(&uses[0])
-                .node
-                .diagnostic("a single file cannot keep what the service writes")
-                .hint(hint)),
-            false => Ok(false),
-        };
-    }
-    let is_for_data = |usage: &Use<'_>| {
-        let target = usage.target().trim_end_matches('/').to_ascii_lowercase();
-        let mut words = target.rsplit('/').take(1).flat_map(|last| last.split(['-', '_', '.']));
-        let is_program =
-            ["dashboards", "plugins", "provisioning"].iter().any(|it| target.ends_with(it));
-        (["/var/lib/", "/var/log/", "/bitnami/"].iter().any(|it| target.starts_with(it))
-            && !is_program)
-            || words.any(|word| word.ends_with("data") || DATA_WORDS.contains(&word))
-            || (name.ends_with("data")
-                && !target.starts_with("/etc/")
-                && !target.ends_with(".d")
-                && !path.join("Dockerfile").exists())
-    };
-    Ok(match (told, writer) {
-        (Some(told), _) => told == "data",
-        (None, None) => !path.exists() || is_written_elsewhere,
-        (None, Some(_)) => {
-            has_volume || is_empty(path) || uses.iter().filter(|it| it.writes()).any(is_for_data)
-        }
-    })
-}
-
-/// Returns whether a directory is missing, or has only the files that keep it in Git.
-fn is_empty(path: &Path) -> bool {
-    let is_marker = |entry: fs::DirEntry| {
-        [".gitkeep", ".keep", ".gitignore", ".DS_Store"].iter().any(|it| entry.file_name() == *it)
-    };
-    fs::read_dir(path).map_or_else(|_| !path.exists(), |entries| entries.flatten().all(is_marker))
-}
-
 /// Returns the places in a directory at which other mounts lie.
 fn holes(
     path: &Path,
     uses: &[Use<'_>],
     specs: &[v1::ServiceSpec],
-    data: &BTreeSet<&Path>,
+    tree: &Tree,
 ) -> BTreeMap<PathBuf, archive::Hole> {
     let (mut holes, mut counts) = (BTreeMap::new(), BTreeMap::<PathBuf, usize>::new());
     for (usage, container) in
@@ -287,41 +441,10 @@ fn holes(
             }
         }
     }
-    let inner = data.iter().filter_map(|it| it.strip_prefix(path).ok());
+    let inner = tree.inside(path).map(|(_, inner)| inner);
     holes
         .extend(inner.map(|it| (it.to_owned(), archive::Hole { is_file: false, is_hidden: true })));
     holes
-}
-
-fn relative(path: &Path, base: &Path) -> String {
-    let common = path.components().zip(base.components()).take_while(|(a, b)| a == b).count();
-    let up = base.components().skip(common).map(|_| Component::ParentDir);
-    let here = path.starts_with(base).then_some(Component::CurDir);
-    PathBuf::from_iter(here.into_iter().chain(up).chain(path.components().skip(common)))
-        .display()
-        .to_string()
-}
-
-/// Returns the name of the object for a path. Volumes are found by it, so it must never change.
-pub(super) fn derived_name(owner: &str, path: &str) -> String {
-    let words = Vec::from_iter(
-        path.split(|c: char| !c.is_ascii_alphanumeric()).filter(|it| !it.is_empty()),
-    );
-    let hash = Sha256::digest(format!("{owner} {path}"));
-    format!(
-        "{:.STEM_MAX$}-{:02x}{:02x}{:02x}",
-        format!("{owner}_{}", words.join("-")),
-        hash[0],
-        hash[1],
-        hash[2]
-    )
-}
-
-/// Returns the owner in a derived name, which may end in a slot. A name that was cut proves nothing.
-pub(super) fn owner_of(name: &str) -> Option<&str> {
-    let (stem, _hash) = name.rsplit_once('-')?;
-    let (owner, _path) = stem.rsplit_once('_')?;
-    (stem.len() < STEM_MAX).then_some(owner)
 }
 
 /// Returns the derived names of all paths that a project mounts.
@@ -339,15 +462,4 @@ pub(super) fn volume(project: &str, source: String, target: &str) -> v1::Mount {
         volume_labels,
         ..Default::default()
     }
-}
-
-#[test]
-fn derived_name_has_its_owner_unless_it_was_cut() {
-    for owner in ["shop_db", "shop_db_backup", "my-shop_db-1"] {
-        let name = derived_name(owner, "/var/lib/my_data");
-        assert_eq!(owner_of(&name), Some(owner));
-        assert_eq!(owner_of(&format!("{name}.12")), Some(owner));
-    }
-    let long = format!("shop_db_{}", "x".repeat(STEM_MAX));
-    assert_eq!(owner_of(&derived_name(&long, "/data")), None);
 }

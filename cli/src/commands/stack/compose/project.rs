@@ -99,6 +99,17 @@ impl Source {
         }
     }
 
+    /// Returns whether a variable of the project is true.
+    pub(super) fn is_set(&self, variable: &str) -> bool {
+        self.load(&[], &mut Vec::new()).is_ok_and(|project| {
+            project
+                .file
+                .variables
+                .get(variable)
+                .is_some_and(|text| weft_docker_types::values::boolean(text) == Ok(true))
+        })
+    }
+
     /// Reads the project, with the profiles of the `named` services.
     pub(super) fn load(&self, named: &[String], warnings: &mut Vec<Diagnostic>) -> Result<Project> {
         let Self { flags, input, .. } = self;

@@ -1,13 +1,18 @@
 //! `weft compose up`.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use weft_client::{Client, call};
 use weft_docker_types::{json::service::replicas, text::escape::one_line};
 use weft_model::stack;
 use weft_proto::v1;
 
-use super::{defaults, mounts, no_such_service, project::Source};
+use super::{
+    defaults, fill, images,
+    mounts::{self, Replaced},
+    project::Source,
+    selection::no_such_service,
+};
 use crate::{
     args::{
         compose::{Pull, UpArgs},
@@ -21,63 +26,81 @@ use crate::{
         stack::{build, deploy, files::with_warnings},
     },
     error::{CliError, Result},
-    stack_file::{Deployment, Purpose, compose_name},
+    stack_file::{Build, Deployment, Purpose, compose_name},
 };
 
 const WHAT: &str = "compose up";
 
-/// Deploys a project, except for the services that are to be left `alone`.
 pub(super) async fn run(
     client: &Client,
     source: &Source,
     args: &UpArgs,
-    alone: &[String],
     context: &mut Context<'_>,
 ) -> Result {
-    leader::check_release(client, WHAT, "0.4.0").await?;
-    let (flags, before) = (&flags(args), deploy::services(client, WHAT).await?);
-    let present = Vec::from_iter(before.values().filter_map(|it| it.spec.as_ref()));
-    let bindings = call!(client, WHAT, bindings.list(v1::ListBindingsRequest {}))?.bindings;
-    let mounted = || present.iter().flat_map(|spec| defaults::mounts_of(spec));
-    let bound = bindings.into_iter().map(|binding| binding.name);
-    let volumes = mounts::Volumes {
-        all: bound.chain(mounted().map(|mount| mount.source.clone())).collect(),
-        read: mounted().filter(|mount| mount.read_only).map(|mount| mount.source.clone()).collect(),
+    let flags = &flags(args);
+    let before = deploy::services(client, WHAT).await?;
+    let deployment = Box::pin(prepare(client, source, args, &before, context)).await?;
+    let deployed = deploy::send(client, WHAT, deployment, before, flags, context).await?;
+    let converged = deployed.wait(client, WHAT, flags, context);
+    let Some(seconds) = args.wait_timeout.filter(|seconds| *seconds > 0) else {
+        return converged.await;
     };
-    let (name, mut deployment, mut plan) = with_warnings(context, |warnings| {
-        let project = source.load(&args.services, warnings)?;
-        let mut deployment = project
-            .convert(if args.no_build { Purpose::Deploy } else { Purpose::Build }, warnings)?;
-        let plan = mounts::replace(&project, &volumes, &mut deployment.request, warnings)?;
-        deployment.request.left_out =
-            project.active().into_iter().chain(project.inactive()).collect();
-        Ok((project.name, deployment, plan))
-    })?;
-    let present =
-        Vec::from_iter(present.into_iter().filter(|it| stack::name(&it.labels) == Some(&name)));
+    tokio::time::timeout(Duration::from_secs(seconds), converged).await.unwrap_or_else(|_| {
+        Err(CliError::refused(WHAT, format!("application not healthy after {seconds}s"))
+            .or_hint("weft compose ps"))
+    })
+}
+
+/// Returns the deployment of a command line, after sending its images and data.
+pub(super) async fn prepare(
+    client: &Client,
+    source: &Source,
+    args: &UpArgs,
+    before: &deploy::Services,
+    context: &mut Context<'_>,
+) -> Result<Deployment> {
+    leader::check_release(client, WHAT, "0.4.0").await?;
+    let flags = &flags(args);
+    let services = Vec::from_iter(before.values().filter_map(|service| service.spec.as_ref()));
+    let bindings = call!(client, WHAT, bindings.list(v1::ListBindingsRequest {}))?.bindings;
+    let present = mounts::Present::new(services, bindings);
+    let (name, mut deployment, Replaced { lines: mut plan, directories }) =
+        with_warnings(context, |warnings| {
+            let project = source.load(&args.services, warnings)?;
+            let mut deployment = project
+                .convert(if args.no_build { Purpose::Deploy } else { Purpose::Build }, warnings)?;
+            let replaced = mounts::replace(&project, &present, &mut deployment.request, warnings)?;
+            deployment.request.left_out =
+                project.active().into_iter().chain(project.inactive()).collect();
+            if args.pull == Pull::Policy {
+                deployment.policies = images::policies(&project, warnings);
+            }
+            Ok((project.name, deployment, replaced))
+        })?;
+    let present = Vec::from_iter(
+        present.services.into_iter().filter(|spec| stack::name(&spec.labels) == Some(&name)),
+    );
     if args.remove_orphans {
-        check_no_profile_is_lost(&deployment, &present)?;
-        deployment.request.prune.clone_from(&name);
-    } else if args.services.is_empty() {
-        let orphans = present
-            .iter()
-            .filter(|it| deployment.request.services.iter().all(|spec| spec.name != it.name));
-        for orphan in orphans.filter(|it| {
-            replicas(it) != Some(0) && it.container.iter().all(|it| it.one_off.is_empty())
-        }) {
-            warn(
-                &format!(
-                    "{} stays, although the files or active profiles lack it; see --remove-orphans",
-                    orphan.name
-                ),
-                context,
-            )?;
+        if leader::check_release(client, WHAT, "0.5.0").await.is_err() {
+            check_no_profile_is_lost(&deployment, &present)?;
         }
+        deployment.request.prune.clone_from(&name);
+    } else if args.services.is_empty() && !source.is_set("COMPOSE_IGNORE_ORPHANS") {
+        warn_of_orphans(&deployment, &present, context)?;
     }
     let serving = defaults::Serving::of(&deployment.request.services);
-    select(&name, args, alone, &mut deployment)?;
-    build::build(client, args.builder, flags, &mut deployment, context).await?;
-    deploy::pin_images(client, &mut deployment, &before, flags, context).await?;
+    take_built_images(&mut deployment, before);
+    select(&name, args, &mut deployment)?;
+    for secret in &deployment.request.secrets {
+        deployment.unreadable.remove(&(secret.kind(), secret.name.clone())).map_or(Ok(()), Err)?;
+    }
+    let mut copied =
+        fill::choose(client, directories, &deployment.request, args.data, args.plan, context)
+            .await?;
+    let options = build::Options { builder: args.builder, quiet: args.quiet, plan: args.plan };
+    build::build(client, options, &mut deployment, context).await?;
+    deploy::pin_images(client, &mut deployment, before, flags, context).await?;
+    images::take_next(&mut deployment.request, before);
     let own = call!(client, WHAT, cluster.info(v1::InfoRequest {}))?;
     let own = Some(&own).filter(|_| !client.stands_in());
     deployment.request.host_node_id = own.map(|own| own.node_id.clone()).unwrap_or_default();
@@ -101,27 +124,63 @@ pub(super) async fn run(
     plan.iter()
         .filter(|_| args.plan || !args.quiet)
         .try_for_each(|line| context.line(&one_line(line)))?;
-    deploy::send(client, WHAT, deployment, before, flags, context)
-        .await?
-        .wait(client, WHAT, flags, context)
-        .await
+    if !args.plan && (args.data.copy_data || !copied.is_empty()) {
+        copied.extend(
+            fill::choose_from_docker(client, &name, &deployment.request, args.data, context)
+                .await?,
+        );
+    }
+    fill::copy(client, &copied, &deployment.request, context).await?;
+    deployment.request.no_recreate = args.no_recreate;
+    deployment.request.no_start = args.no_start;
+    Ok(deployment)
 }
 
-fn flags(args: &UpArgs) -> DeployFlags {
+fn warn_of_orphans(
+    deployment: &Deployment,
+    present: &[&v1::ServiceSpec],
+    context: &mut Context<'_>,
+) -> Result {
+    for spec in present
+        .iter()
+        .filter(|spec| deployment.request.services.iter().all(|own| own.name != spec.name))
+    {
+        if replicas(spec) != Some(0)
+            && spec.container.iter().all(|container| container.one_off.is_empty())
+        {
+            let why = match deployment.request.left_out.contains(&spec.name) {
+                true => "its profile is not active",
+                false => "the files lack it; see --remove-orphans",
+            };
+            warn(&format!("{} stays, although {why}", spec.name), context)?;
+        }
+    }
+    Ok(())
+}
+
+/// With `--no-build`, a new service gets the image that `compose build` has left in the builder.
+fn take_built_images(deployment: &mut Deployment, before: &deploy::Services) {
+    for name in deployment.unbuilt.extract_if(.., |name| !before.contains_key(name)) {
+        let build = Build { image: name.to_ascii_lowercase(), is_done: true, ..Build::default() };
+        deployment.builds.insert(name, build);
+    }
+}
+
+pub(super) fn flags(args: &UpArgs) -> DeployFlags {
     DeployFlags {
         plan: args.plan,
         with_registry_auth: args.with_registry_auth,
         resolve_image: match args.pull {
             Pull::Always => ResolveImage::Always,
-            Pull::Missing => ResolveImage::Changed,
+            Pull::Policy | Pull::Missing => ResolveImage::Changed,
             Pull::Never => ResolveImage::Never,
         },
         pause_after: args.pause_after,
-        wait: WaitArgs { detach: args.no_wait, quiet: args.quiet },
+        wait: WaitArgs { detach: args.no_wait || args.no_start, quiet: args.quiet },
     }
 }
 
-/// To Compose, a service of a profile that is not active is no orphan.
+/// To Compose, a service of a profile that is not active is no orphan. A leader of 0.4.0 removes it.
 fn check_no_profile_is_lost(deployment: &Deployment, present: &[&v1::ServiceSpec]) -> Result {
     let lost = deployment.request.left_out.iter().find(|&name| {
         present.iter().any(|it| it.name == *name && replicas(it) != Some(0))
@@ -135,8 +194,8 @@ fn check_no_profile_is_lost(deployment: &Deployment, present: &[&v1::ServiceSpec
 }
 
 /// Scales the services, and drops those that the command does not ask for.
-fn select(project: &str, args: &UpArgs, alone: &[String], deployment: &mut Deployment) -> Result {
-    let v1::DeployStackRequest { services, secrets, recreate, .. } = &mut deployment.request;
+fn select(project: &str, args: &UpArgs, deployment: &mut Deployment) -> Result {
+    let v1::DeployStackRequest { services, recreate, .. } = &mut deployment.request;
     let position = |all: &[v1::ServiceSpec], key: &str| {
         let missing = || no_such_service(WHAT, key);
         all.iter().position(|it| it.name == compose_name(project, key)).ok_or_else(missing)
@@ -160,9 +219,17 @@ fn select(project: &str, args: &UpArgs, alone: &[String], deployment: &mut Deplo
     if !named.is_empty() {
         let wanted =
             if args.no_deps { named } else { defaults::with_dependencies(services, named) };
-        services.retain(|it| wanted.contains(&it.name) && !alone.contains(&it.name));
+        services.retain(|it| wanted.contains(&it.name));
     }
-    // A new content would be rolled out to the services that are left out.
+    let names = services.iter().map(|spec| spec.name.clone()).collect();
+    build::select(deployment, names);
+    drop_unused_secrets(&mut deployment.request);
+    Ok(())
+}
+
+/// A new content would be rolled out to the services that are left out.
+pub(super) fn drop_unused_secrets(request: &mut v1::DeployStackRequest) {
+    let v1::DeployStackRequest { services, secrets, .. } = request;
     secrets.retain(|secret| {
         services.iter().any(|spec| {
             let mut files =
@@ -174,6 +241,4 @@ fn select(project: &str, args: &UpArgs, alone: &[String], deployment: &mut Deplo
                     .any(|it| [&it.certificate, &it.basic_auth].contains(&&secret.name))
         })
     });
-    deployment.builds.retain(|name, _| services.iter().any(|it| it.name == *name));
-    Ok(())
 }

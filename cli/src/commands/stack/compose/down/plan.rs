@@ -37,7 +37,7 @@ impl Member {
         files.map(|file| file.id.clone()).chain(networks)
     }
 
-    fn dependencies(&self) -> impl Iterator<Item = &str> {
+    pub(super) fn dependencies(&self) -> impl Iterator<Item = &str> {
         stack::dependencies(&self.spec.labels).map(|(name, _)| name)
     }
 }

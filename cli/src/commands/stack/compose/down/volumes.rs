@@ -16,11 +16,7 @@ use crate::{
         Context,
         notices::{self, print_notices, warn},
         service,
-        stack::compose::{
-            defaults::{SLOT, mounts_of},
-            mounts::{DIRECTORY, owner_of},
-            project::Project,
-        },
+        stack::compose::{defaults::SLOT, mounts::mounts_of, names::owner_of, project::Project},
     },
     error::{CliError, Result},
     stack_file::compose_name,
@@ -36,6 +32,8 @@ pub(super) struct Choice<'a> {
     /// The services of the command line.
     pub named: &'a BTreeSet<String>,
     pub plan: &'a Plan,
+    /// Whether volumes with a name in the files stay.
+    pub only_unnamed: bool,
 }
 
 impl Choice<'_> {
@@ -47,12 +45,15 @@ impl Choice<'_> {
     fn has_volume(&self, volume: &v1::Volume) -> Option<bool> {
         // Compose deletes no directory that was mounted.
         if stack::name(&volume.labels) != Some(&self.project.name)
-            || volume.labels.contains_key(DIRECTORY)
+            || volume.labels.contains_key(stack::DIRECTORY)
         {
             return Some(false);
         }
         let is_whole = matches!(self.selection, Selection::Whole) && self.named.is_empty();
         if !volume.labels.contains_key(stack::UNNAMED) {
+            if self.only_unnamed {
+                return Some(false);
+            }
             let mut declared = self.project.own_volumes().into_iter();
             return Some(
                 declared
@@ -110,6 +111,12 @@ pub(super) async fn delete(
             continue;
         };
         if !is_chosen {
+            let is_own = stack::name(&volume.labels) == Some(&choice.project.name)
+                && !volume.labels.contains_key(stack::DIRECTORY);
+            if is_own && !choice.only_unnamed && !volume.labels.contains_key(stack::UNNAMED) {
+                notices::withdraw(&stays, context);
+                warn(&format!("{stays} because no selected service mounts it"), context)?;
+            }
             continue;
         }
         notices::withdraw(&stays, context);
