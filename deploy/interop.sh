@@ -1,6 +1,6 @@
 #!/bin/bash
 # Tests Weft with current releases of other programs. STACKS names a directory of stack files to deploy as well,
-# and REQUESTS a recording of requests to the Engine API.
+# COMPOSE a checkout of docker/compose, and REQUESTS a recording of requests to the Engine API.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -27,7 +27,8 @@ deploy/docker-py.sh
 
 skipped=()
 [ -n "${STACKS:-}" ] || skipped=(--skip stack_files)
+[ -n "${COMPOSE:-}" ] || skipped+=(--skip scenarios_of_compose)
 make build
 [ -z "${REQUESTS:-}" ] || REQUESTS=$(realpath "$REQUESTS") cargo test --workspace --test requests -- --ignored
-STACKS=$(realpath "${STACKS:-.}") WEFT_TEST_CLIENTS=$clients/bin cargo test --workspace --test scenarios -- \
+COMPOSE=$(realpath "${COMPOSE:-.}") STACKS=$(realpath "${STACKS:-.}") WEFT_TEST_CLIENTS=$clients/bin cargo test --workspace --test scenarios -- \
   --include-ignored --test-threads 2 "${skipped[@]}" interop:: docker_api:: </dev/null

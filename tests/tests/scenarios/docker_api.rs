@@ -59,11 +59,19 @@ impl ScriptLab {
             &format!("LAST_WEFT_HOST={}", lab.host(hosts).uri()),
             &format!("LAST_PID={}", lab.host(hosts).holder()),
             &format!("STACKS={}", std::env::var("STACKS").unwrap_or_default()),
+            &format!("COMPOSE={}", std::env::var("COMPOSE").unwrap_or_default()),
+            &format!("SEEDS={}", std::env::var("SEEDS").unwrap_or_default()),
             &format!("IMAGE={image}"),
             &format!("ARCHIVE={}", lab.image_archive(&image).display()),
             // The clients wait without end for a service that does not converge.
             "timeout",
-            if name.starts_with("interop/") { "1500" } else { "600" },
+            if name.starts_with("interop/compose") {
+                "5400"
+            } else if name.starts_with("interop/") {
+                "1500"
+            } else {
+                "600"
+            },
             "bash",
             &format!("{}/tests/scenarios/{name}.sh", env!("CARGO_MANIFEST_DIR")),
         ]);

@@ -63,3 +63,16 @@ fn suite_of_docker_py_on_one_host() {
 fn suite_of_docker_py_in_a_swarm() {
     run_docker_py("interop/docker_py_swarm");
 }
+
+#[test]
+#[ignore = "interop: needs other programs"]
+fn random_sequences_keep_the_data_that_compose_keeps() {
+    run_script("interop/compose_sequences", 2);
+}
+
+#[test]
+#[ignore = "interop: needs other programs"]
+fn scenarios_of_compose() {
+    let name = "interop/compose_scenarios";
+    ScriptLab::new(name, 1, &["--registry-mirror=http://10.99.0.254:5000"]).run(name);
+}
