@@ -35,6 +35,7 @@ mod route_traffic;
 pub mod routes;
 mod secrets;
 mod service_actions;
+mod service_spec;
 mod services;
 mod sessions;
 mod stacks;

@@ -17,7 +17,10 @@ use weft_proto::{
     v1,
 };
 
-use super::{Api, services};
+use super::{
+    Api,
+    service_spec::{Source, parse_spec},
+};
 use crate::{resolve, shared::named};
 
 pub(super) async fn run(
@@ -77,7 +80,7 @@ fn given_spec(
     }
     let project = state.stack_services(stack::name(&present.labels).unwrap_or_default());
     let names = project.map(|member| &member.spec.name).collect();
-    let mut spec = services::parse_spec(state, wire, services::Source::File(&names))?;
+    let mut spec = parse_spec(state, wire, Source::File(&names))?;
     if spec.container.image == present.container.image && spec.container.image_pin.is_none() {
         spec.container.image_pin.clone_from(&present.container.image_pin);
     }

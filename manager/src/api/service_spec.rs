@@ -1,0 +1,98 @@
+//! Reads the spec of a service from a request.
+
+use std::collections::BTreeSet;
+
+use tonic::Status;
+use weft_manager_controller::{templates, volumes::writers};
+use weft_model::{
+    State,
+    spec::{Field, Invalid, ServiceSpec},
+};
+use weft_proto::{
+    convert::{
+        service::spec_of,
+        status::{invalid, refused},
+    },
+    v1,
+};
+
+use super::secrets;
+use crate::resolve;
+
+/// Where a spec comes from.
+#[derive(Clone, Copy)]
+pub(super) enum Source<'a> {
+    Command,
+    /// A file with the services of these names.
+    File(&'a BTreeSet<&'a String>),
+}
+
+/// Parses and validates a spec, with its networks looked up by name.
+pub(super) fn parse_spec(
+    state: &State,
+    wire: &v1::ServiceSpec,
+    source: Source<'_>,
+) -> Result<ServiceSpec, Status> {
+    let spec = spec_of(wire, |text| {
+        resolve::network(state, text).map(|network| network.id).map_err(SpecError::Name)
+    });
+    let mut spec = spec.map_err(|wrong| match wrong {
+        SpecError::Field(error) => invalid(&error),
+        SpecError::Name(status) => status,
+    })?;
+    spec.container.secrets = secrets::uses(state, wire)?;
+    let claimed = match source {
+        Source::Command => writers::claim_alone(state, &mut spec),
+        Source::File(all) => writers::claim(state, &mut spec, &|other| all.contains(&other.name)),
+    };
+    claimed.map_err(|error| refused(&error))?;
+    if let Source::File(_) = source {
+        state.keep_confined(&mut spec);
+    }
+    state.confine(&mut spec);
+    refuse_duplicate_networks(state, &spec).map_err(|error| invalid(&error))?;
+    spec.check().and_then(|()| templates::check(&spec)).map_err(|error| invalid(&error))?;
+    // A setting without effect is no reason to refuse a service during an upgrade.
+    if !state.supports(weft_model::spec::UnusedLog::LEVEL) {
+        spec.unused_log = Default::default();
+        spec.container.init_declined = false;
+    }
+    if !state.supports(weft_model::spec::ContainerSpec::APPARMOR_LEVEL) {
+        spec.container.forget_builtin_apparmor();
+    }
+    if !state.supports(weft_model::spec::Placement::PLATFORMS_LEVEL) {
+        spec.placement.platforms.clear();
+        spec.host_lines.clear();
+    }
+    // A project can still be deployed during an upgrade, as it was before.
+    if !state.supports(ServiceSpec::PROJECT_LEVEL) {
+        spec.in_project = false;
+        spec.readiness = wire.readiness.unwrap_or(false);
+    }
+    crate::dispatcher::check_total(&spec).map_err(|error| invalid(&error))?;
+    Ok(spec)
+}
+
+/// Refuses duplicate networks by name; the check of the spec itself would name them by ID.
+fn refuse_duplicate_networks(state: &State, spec: &ServiceSpec) -> Result<(), Invalid> {
+    let mut seen = BTreeSet::new();
+    for id in spec.networks.iter().map(|usage| usage.network) {
+        if !seen.insert(id) {
+            let name =
+                state.network(id).map_or_else(|| id.short(), |found| found.spec.name.clone());
+            return Err(Invalid::new(Field::Network, name, "is given twice"));
+        }
+    }
+    Ok(())
+}
+
+enum SpecError {
+    Field(Invalid),
+    Name(Status),
+}
+
+impl From<Invalid> for SpecError {
+    fn from(error: Invalid) -> Self {
+        Self::Field(error)
+    }
+}
