@@ -127,7 +127,8 @@ impl Deployed {
     pub fn only_started(mut self) -> Self {
         let v1::DeployStackRequest { services, run_of, .. } = &mut self.request;
         services.retain(|spec| {
-            spec.name != *run_of && self.before.get(&spec.name).is_none_or(|old| old.stopped)
+            spec.name != *run_of
+                && self.before.get(&spec.name).is_none_or(|old| old.desired_tasks == 0)
         });
         self
     }

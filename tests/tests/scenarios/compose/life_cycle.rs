@@ -102,7 +102,10 @@ services:
     }
     until_ok(&lab, "weft compose exec app ping -c1 -W1 myapp-db-1");
     assert_eq!(sh(&lab, "weft stack history --format '{{.Release}}' myapp").ok(), "1");
-    sh(&lab, "weft compose stop db; echo n | weft compose rm; weft service inspect myapp_db; weft compose rm -f").ok();
+    let job = sh(&lab, "weft compose run -d db sleep 999").ok();
+    sh(&lab, "weft compose stop db; weft compose rm -f").prints(&["No stopped containers"]);
+    sh(&lab, &format!("weft service rm {job}")).ok();
+    sh(&lab, "echo n | weft compose rm; weft service inspect myapp_db; weft compose rm -f").ok();
     assert_eq!(sh(&lab, "weft service ls --format '{{.Name}}'").ok(), "myapp_app");
 }
 

@@ -41,8 +41,11 @@ pub(super) async fn remove_stopped(
     let mut named = BTreeSet::new();
     for spec in selection::selected(client, source, &args.services, context).await? {
         // A job with a schedule is at work between its runs too.
-        let is_idle = spec.schedule.is_none()
-            && !life_cycle::tasks(client, &spec.name).await?.iter().any(life_cycle::is_active);
+        let mut is_idle = spec.schedule.is_none();
+        let commands = super::run::one_offs(client, std::slice::from_ref(&spec.name)).await?;
+        for name in commands.iter().chain([&spec.name]) {
+            is_idle &= !life_cycle::tasks(client, name).await?.iter().any(life_cycle::is_active);
+        }
         if args.stop || is_idle {
             named.insert(spec.name);
         }

@@ -148,7 +148,7 @@ fn warn_of_existing(
     context: &mut Context<'_>,
 ) -> Result {
     let text = format!(
-        "{shown} is not copied, because volume {volume} exists; to start over: weft compose down, then weft volume rm {volume} on its node"
+        "{shown} is not copied, because volume {volume} exists; to discard the cluster's data instead: weft compose down, then weft volume rm {volume} on its node"
     );
     warn(&text, context)
 }

@@ -65,7 +65,8 @@ async fn exists(client: &Client, project: &Project) -> Result<bool> {
         // Of a volume on a node that is away, only the name is known.
         None => {
             names.contains(&volume.name)
-                || super::names::owner_of(&volume.name).is_some_and(|owner| services.contains(owner))
+                || super::names::owner_of(&volume.name)
+                    .is_some_and(|owner| services.contains(owner))
         }
     }))
 }
