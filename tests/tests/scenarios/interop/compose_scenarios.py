@@ -231,9 +231,13 @@ def main():
     with ThreadPoolExecutor(3) as pool:
         results = dict(zip(bodies, pool.map(play, bodies, bodies.values())))
     print(Counter(results.values()))
-    found = {name: word for name, word in results.items() if word not in ("same", "partly")}
-    if found != expected:
-        sys.exit(f"unexpected results: {sorted(found.items() ^ expected.items())}")
+    unexpected = {
+        name: results.get(name, "missing")
+        for name in results | expected
+        if results.get(name) not in expected.get(name, "same|partly").split("|")
+    }
+    if unexpected:
+        sys.exit(f"unexpected results: {unexpected}")
 
 
 main()

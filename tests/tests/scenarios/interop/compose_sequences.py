@@ -175,7 +175,7 @@ def is_announced(weft, key, text, is_extra):
 
 
 def compare(seed):
-    """Returns `same`, `announced` or `FAILED`."""
+    """Returns `same`, `announced`, `FAILED`, or `void` if Compose cannot go on."""
     chance = random.Random(seed)
     project = f"p{seed}"
     contents = files(project, chance)
@@ -193,8 +193,11 @@ def compare(seed):
             # Compose releases the dependencies of `run`. Weft tells the command that does.
             if f"{project}_db differs from the files" in weft.said:
                 verdict = "announced"
-                found = {pair for pair in found | expected if pair[0] == "db"} | found
-                expected |= {pair for pair in found if pair[0] == "db"}
+                # The new container of Compose has another release, root directory and unnamed volume.
+                replaced = {(key, text) for key, text in found ^ expected if key == "db" and not text.startswith("/m/")}
+                excused |= {text for _, text in replaced & found if text.startswith("/data/")}
+                found -= replaced
+                expected -= replaced
                 for product in (docker, weft):
                     product.compose("up", "-d", "--force-recreate", "db")
             for key, text in sorted(found ^ expected):
@@ -204,7 +207,9 @@ def compare(seed):
                 excused.add(text)
                 verdict = "announced"
     except Difference as difference:
-        verdict = "FAILED"
+        # `down SERVICE` of Compose removes the network of a stopped container, which then cannot start.
+        is_void = re.search(r"^\('docker-compose'.*network \w+ not found", str(difference), re.DOTALL)
+        verdict = "void" if is_void else "FAILED"
         mounts = {key: service["volumes"] for key, service in contents["compose.yaml"]["services"].items()}
         print(f"seed {seed}: {difference}\n  after {steps[: number + 1]}\n  with {mounts}\n{weft.said[-1200:]}")
     for product in (docker, weft):
