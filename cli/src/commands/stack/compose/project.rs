@@ -115,7 +115,7 @@ impl Source {
         let Self { flags, input, .. } = self;
         let given = StackFiles {
             compose_file: Vec::new(),
-            env_file: flags.env_file.clone(),
+            env_file: env_files(flags),
             profile: flags.profile.clone(),
         };
         with_options(&given, |options| {
@@ -201,6 +201,14 @@ fn path_as_typed(directory: &Path, typed: &Path, current: &Path) -> Option<PathB
         }
     }
     path.ancestors().find(|path| leads_to(path, directory)).map(Path::to_owned)
+}
+
+fn env_files(flags: &ProjectFlags) -> Vec<PathBuf> {
+    if !flags.env_file.is_empty() {
+        return flags.env_file.clone();
+    }
+    let list = std::env::var("COMPOSE_ENV_FILES").unwrap_or_default();
+    list.split(',').filter(|file| !file.is_empty()).map(PathBuf::from).collect()
 }
 
 fn listed_in_variable(options: &Options<'_>, start: &Path) -> Result<Vec<PathBuf>> {
