@@ -92,7 +92,7 @@ pub struct Service {
     /// When it was last started on request. Earlier tasks do not count for the order of starts.
     #[serde(default, skip_serializing_if = "is_default")]
     pub started: Option<Time>,
-    /// What its image has been pulled or built as, for the next deployment of its project.
+    /// Pin from the last `compose pull` or `compose build`, for the next deployment.
     #[serde(default, skip_serializing_if = "is_default")]
     pub next_image: Option<crate::spec::ImagePin>,
 }

@@ -169,7 +169,7 @@ pub struct ContainerSpec {
     pub groups: Vec<String>,
 }
 
-/// What becomes of a detached one-off command that has ended.
+/// Handling of the job of a detached one-off command after its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AfterExit {
     Keep,

@@ -1,4 +1,4 @@
-//! What a service of a project needs of its host.
+//! The paths, devices and network that a service of a project uses on its host.
 
 use std::{
     collections::BTreeMap,

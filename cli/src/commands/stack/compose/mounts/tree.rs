@@ -33,7 +33,7 @@ const DATA_WORDS: [&str; 14] = [
 ];
 const DATA_FILES: [&str; 5] = [".db", ".sqlite", ".sqlite3", ".rdb", "acme.json"];
 
-/// What the cluster has.
+/// The services and volumes of the cluster before a deployment.
 pub struct Present<'a> {
     pub services: Vec<&'a v1::ServiceSpec>,
     pub volumes: BTreeSet<String>,
