@@ -73,13 +73,7 @@ impl StackService for Api {
         let mut volume_nodes = Default::default();
         if request.plan {
             let placed = obstacles::add(state.without_grant(), &mut changes);
-            let deployed =
-                request.services.iter().filter_map(|spec| placed.service_named(&spec.name));
-            let uses = deployed
-                .flat_map(|service| weft_manager_controller::volumes::all_uses(&placed, service));
-            let bindings = uses.filter_map(|(_, usage)| placed.binding(&usage.name));
-            volume_nodes =
-                bindings.map(|binding| (binding.name.clone(), binding.node.to_string())).collect();
+            volume_nodes = obstacles::volume_nodes(&placed, &request.services);
         }
         Ok(Response::new(v1::DeployStackResponse { changes, places, volume_nodes }))
     }

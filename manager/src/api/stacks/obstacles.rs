@@ -1,6 +1,6 @@
 //! Tells which services of a planned deployment would not start.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use weft_manager_controller::{self as controller, ids::SeededIds};
 use weft_model::{Command, Proposal, Service, State, command::UpdateKind, stack};
@@ -25,6 +25,23 @@ pub(super) fn add(mut state: State, changes: &mut [v1::StackChange]) -> State {
         change.stuck = service.and_then(|service| obstacle(&state, service));
     }
     state
+}
+
+/// Returns the ID of the node of each volume of the services, in the state that [`add`] returns.
+pub(super) fn volume_nodes(state: &State, specs: &[v1::ServiceSpec]) -> BTreeMap<String, String> {
+    let mut nodes = BTreeMap::new();
+    for service in specs.iter().filter_map(|spec| state.service_named(&spec.name)) {
+        // A task that shares a network gets its node only when the owner has started.
+        let owner = state.service_named(&service.spec.container.network_of);
+        let node_of_owner = owner.and_then(|owner| {
+            state.tasks_of(owner.id).filter(|task| task.is_live()).find_map(|task| task.node)
+        });
+        for (_, usage) in controller::volumes::all_uses(state, service) {
+            let node = state.binding(&usage.name).map(|binding| binding.node).or(node_of_owner);
+            nodes.extend(node.map(|node| (usage.name.clone(), node.to_string())));
+        }
+    }
+    nodes
 }
 
 fn after(state: &State, commands: Vec<Command>) -> Option<State> {
