@@ -141,3 +141,57 @@ fn upgrade(release: &str, newer: &[&str]) {
     }
     eventually("the service is listed", PATIENCE, || lab.host(1).cli("service ps web").text());
 }
+
+#[test]
+#[ignore = "soak: builds the old release"]
+fn project_of_0_4_0_returns_to_its_host_paths_after_down() {
+    let old = program("0.4.0");
+    let lab = Lab::new("upgrade-compose", 2);
+    for host in lab.hosts() {
+        host.runs(&old);
+        host.start();
+    }
+    lab.found(2, 0);
+    let directory = lab.dir().display();
+    let file = format!("{directory}/compose.yaml");
+    let text = format!(
+        "
+name: shop
+services:
+  app: {{image: app, init: true, volumes: ['{directory}/app:/app']}}
+  db:
+    image: app
+    init: true
+    volumes: ['{directory}/db:/db']
+    deploy: {{placement: {{constraints: [node.labels.disk==ssd]}}}}
+"
+    );
+    fs::write(&file, text).expect("the directory is writable");
+    let first = lab.host(1);
+    let old_up = |n| {
+        let program = old.display().to_string();
+        first.run(&[&program, "-H", &lab.host(n).uri(), "compose", "-f", &file, "up"]).ok()
+    };
+    let compose = |line: &str| first.cli(&format!("compose -f {file} {line}")).ok();
+    let nodes = || compose("ps --format {{.Node}}");
+    for host in lab.hosts() {
+        host.cli(&format!("load -i {}", lab.image_archive("app:latest").display())).ok();
+    }
+    first.cli("node update --label-add disk=ssd n2").ok();
+    old_up(1);
+    for host in lab.hosts() {
+        host.runs(&weft_tests::weft_binary());
+        host.restart();
+    }
+    eventually("both nodes are upgraded", PATIENCE, || {
+        let versions = first.cli("node ls --format {{.EngineVersion}}").text()?;
+        if versions.contains("0.4.0") { Err(versions) } else { Ok(()) }
+    });
+    first.cli("node update --label-add disk=ssd n1").ok();
+    compose("down -v");
+    compose("up");
+    assert_eq!(nodes(), "n1\nn2");
+    compose("down -v");
+    old_up(2);
+    assert_eq!(compose("ps --format {{.Node}} app"), "n1");
+}

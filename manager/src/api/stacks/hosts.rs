@@ -10,12 +10,12 @@ use weft_proto::{convert::status::hinted, v1};
 use super::Draft;
 
 impl Draft {
-    /// Records the nodes that a client has chosen by constraints, before these are lost.
+    /// Records the nodes of the services that release 0.4.0 has deployed, before these change or go.
     pub(super) fn adopt_hosts(&mut self, project: &str) -> Result<(), Status> {
         let services = self
             .state
             .stack_services(project)
-            .filter(|service| service.spec.labels.contains_key(stack::HOST));
+            .filter(|service| service.stopped || service.spec.labels.contains_key(stack::HOST));
         for name in Vec::from_iter(services.map(|service| service.spec.name.clone())) {
             self.bind_host(&name, None)?;
         }

@@ -5,11 +5,13 @@ mod volumes;
 
 use std::collections::BTreeSet;
 
-use weft_client::Client;
+use weft_client::{Client, call, request_id};
+use weft_proto::v1;
 
 use self::plan::{Member, Plan};
 use super::{
     life_cycle,
+    mounts::mounts_of,
     project::Source,
     selection::{self, Selection, no_such_service},
 };
@@ -19,7 +21,7 @@ use crate::{
         stack::StackRmArgs,
     },
     commands::{
-        Context,
+        Context, leader,
         notices::{self, warn},
         stack::{remove, services_of},
         terminal, unnamed_volumes,
@@ -132,6 +134,22 @@ pub(super) async fn run(
     }
 }
 
+/// Stops the services if release 0.4.0 has deployed one with a path of its host. That tells the
+/// managers that they belong to a project, and must return to their nodes.
+async fn adopt(client: &Client, plan: &Plan) -> Result {
+    let specs =
+        || plan.removed().filter(|member| member.parent().is_none()).map(|member| &member.spec);
+    let mut mounts = specs().filter(|spec| !spec.in_project).flat_map(mounts_of);
+    if mounts.any(|mount| mount.r#type == "bind" || mount.volume_options.contains_key("device"))
+        && leader::all_nodes_run(client, WHAT, "0.5.0").await?
+    {
+        let services = specs().map(|spec| spec.name.clone()).collect();
+        let request = v1::StopServicesRequest { services, request_id: request_id() };
+        call!(client, WHAT, stacks.stop(request))?;
+    }
+    Ok(())
+}
+
 async fn carry_out(
     client: &Client,
     project: &str,
@@ -152,6 +170,7 @@ async fn carry_out(
             )?;
         }
     }
+    adopt(client, plan).await?;
     for (position, step) in plan.steps.iter().enumerate() {
         if plan.ends_project && position + 1 == plan.steps.len() {
             // The last services go with the stack.
