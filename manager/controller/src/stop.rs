@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use weft_model::{Desired, Service, ServiceId, State, stack};
+use weft_model::{Desired, Service, ServiceId, State, TaskState, stack};
 
 use crate::{draft::Draft, slots};
 
@@ -28,6 +28,25 @@ pub(crate) fn stopping(state: &State) -> impl Iterator<Item = &Service> {
         .services()
         .map(|service| &**service)
         .filter(|service| service.stopped && is_busy(state, service))
+}
+
+/// Returns whether a replica in a project has ended, and its restart policy has left it so.
+pub fn has_exited(state: &State, service: &Service) -> bool {
+    service.spec.in_project
+        && !service.spec.mode.is_job()
+        && service.update_in_progress().is_none()
+        && slots::of(state, service).values().any(|slot| {
+            let newest = slot.iter().max_by_key(|task| task.meta.created);
+            slot.iter().all(|task| !task.is_live())
+                && newest.is_some_and(|task| {
+                    task.spec_version == service.spec_version
+                        && task.desired != Desired::Remove
+                        && matches!(
+                            task.status.state,
+                            TaskState::Complete | TaskState::Failed | TaskState::Rejected
+                        )
+                })
+        })
 }
 
 fn is_busy(state: &State, service: &Service) -> bool {

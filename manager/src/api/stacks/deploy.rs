@@ -6,7 +6,7 @@ use std::{
 };
 
 use tonic::{Code, Status};
-use weft_manager_controller::{hold, hosts, ids::IdSource, volumes::notices};
+use weft_manager_controller::{hold, hosts, ids::IdSource, inherit, volumes::notices};
 use weft_model::{
     Command, Network, Service, State, Task, Time,
     command::UpdateKind,
@@ -89,6 +89,9 @@ impl Draft {
             if let Some(service) = change.id.parse().ok().and_then(|id| self.state.service(id)) {
                 change.notices = notices::of_service(&self.state, service);
                 change.notices.extend(hosts::notices::of_service(&self.state, service));
+                if before.service(service.id).is_some_and(|old| old.started != service.started) {
+                    change.notices.extend(inherit::notices(&self.state, service));
+                }
                 change
                     .notices
                     .extend(weft_model::access::unmatched_rules(&self.state, &service.spec));

@@ -59,7 +59,7 @@ pub(super) fn start(
         let service = resolve::service(state, name)?;
         let has_ended = service.spec.container.one_off.is_none()
             && !state.tasks_of(service.id).any(|task| task.is_live());
-        if service.stopped || has_ended {
+        if service.stopped || has_ended || stop::has_exited(state, &service) {
             ids.insert(service.id);
         }
         if !request.no_dependencies {
@@ -127,9 +127,11 @@ impl Draft {
         for wire in request.services.iter().filter(|wire| wire.name != request.run_of) {
             let Some(service) = self.state.service_named(&wire.name).cloned() else { continue };
             let id = service.id;
+            // Compose starts a container again that has exited. A new spec does so by itself.
+            let has_exited = wire.in_project && stop::has_exited(&self.state, &service);
             if request.no_start && before.service(id).is_none() {
                 self.apply_silently(Command::SetStopped { id, stopped: true })?;
-            } else if !request.no_start && service.stopped {
+            } else if !request.no_start && (service.stopped || has_exited) {
                 let id = self.apply_silently(Command::SetStopped { id, stopped: false })?;
                 if self.changes.iter().all(|change| change.id != id) {
                     let note = "starts again".to_owned();
