@@ -28,17 +28,26 @@ pub(super) async fn stop(
     keys: &[String],
     context: &mut Context<'_>,
 ) -> Result {
-    const WHAT: &str = "compose stop";
-    leader::check_release(client, WHAT, "0.5.0").await?;
+    leader::check_release(client, "compose stop", "0.5.0").await?;
     let names = Vec::from_iter(
         selected(client, source, keys, context).await?.into_iter().map(|spec| spec.name),
     );
-    let request = v1::StopServicesRequest { services: names.clone(), request_id: request_id() };
+    stop_services(client, &names, context).await
+}
+
+/// Stops services, and waits until their tasks have ended.
+pub(super) async fn stop_services(
+    client: &Client,
+    names: &[String],
+    context: &mut Context<'_>,
+) -> Result {
+    const WHAT: &str = "compose stop";
+    let request = v1::StopServicesRequest { services: names.to_vec(), request_id: request_id() };
     call!(client, WHAT, stacks.stop(request))?;
-    for name in &names {
+    for name in names {
         let unseen = loop {
             let mut active = tasks(client, name).await?;
-            active.retain(is_active);
+            active.retain(|task| is_active(task) || task.node_down);
             if active.iter().all(|task| task.node_down) {
                 break active;
             }
