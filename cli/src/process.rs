@@ -121,11 +121,9 @@ async fn execute(
             commands::stack::files::config(&args, context)?
         }
         Command::Compose(ComposeArgs {
-            project,
-            command: ComposeCommand::Config { quiet, services },
-            ..
+            project, command: ComposeCommand::Config(args), ..
         }) => {
-            commands::stack::compose::config(&project, quiet, services, context)?;
+            commands::stack::compose::config(&project, &args, context)?;
         }
         Command::Compose(ComposeArgs { command: ComposeCommand::Version(args), .. }) => {
             commands::stack::compose::info::version(&args, context)?;

@@ -54,7 +54,12 @@ pub struct ProjectFlags {
 #[derive(Debug, Subcommand)]
 pub enum ComposeCommand {
     /// Build and deploy the project, and wait for its services
-    Up(UpArgs),
+    Up {
+        #[command(flatten)]
+        args: UpArgs,
+        #[command(flatten)]
+        foreground: ForegroundFlags,
+    },
     /// Remove services, and the networks, secrets and configs that no others use
     Down(DownArgs),
     /// List the tasks of the project
@@ -148,14 +153,40 @@ pub enum ComposeCommand {
     /// Show the version of this program
     Version(VersionArgs),
     /// Check and merge the files, and print the result
-    Config {
-        /// Only check the files
-        #[arg(short, long)]
-        quiet: bool,
-        /// Print only the names of the services
-        #[arg(long)]
-        services: bool,
-    },
+    Config(ComposeConfigArgs),
+}
+
+#[derive(Debug, Args)]
+pub struct ComposeConfigArgs {
+    /// Only check the files
+    #[arg(short, long)]
+    pub quiet: bool,
+    /// Print only the names of the services
+    #[arg(long)]
+    pub services: bool,
+    /// Leave variables as they are written, and include all profiles
+    #[arg(long)]
+    pub no_interpolate: bool,
+}
+
+#[derive(Debug, Default, PartialEq, Eq, Args)]
+#[group(conflicts_with_all = ["detach", "wait", "no_wait", "no_start", "wait_timeout", "pause_after"])]
+pub struct ForegroundFlags {
+    /// Follow the logs, and stop the services when a container exits
+    #[arg(long)]
+    pub abort_on_container_exit: bool,
+    /// Follow the logs, and stop the services when a container fails
+    #[arg(long, conflicts_with = "abort_on_container_exit")]
+    pub abort_on_container_failure: bool,
+    /// Like --abort-on-container-exit, and exit with the code of this service
+    #[arg(long, value_name = "SERVICE")]
+    pub exit_code_from: Option<String>,
+    /// Follow the logs of only this service; Ctrl-C stops the services
+    #[arg(long, value_name = "SERVICE")]
+    pub attach: Vec<String>,
+    /// Follow the logs, also of dependencies; Ctrl-C stops the services
+    #[arg(long, conflicts_with = "attach")]
+    pub attach_dependencies: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
@@ -197,6 +228,9 @@ pub struct ComposeRunArgs {
     /// Has no effect
     #[arg(long, hide = true)]
     pub quiet_pull: bool,
+    /// Also mount a volume, or an absolute path of the context's node
+    #[arg(short, long, alias = "volumes", value_name = "SOURCE:TARGET[:ro]", value_parser = volume)]
+    pub volume: Vec<weft_proto::v1::Mount>,
     /// File with further variables
     #[arg(long, value_name = "FILE")]
     pub env_from_file: Vec<PathBuf>,
@@ -259,7 +293,7 @@ pub struct RmArgs {
 
 #[derive(Debug, Default, Args)]
 pub struct UpArgs {
-    /// Has no effect: the command never follows the logs
+    /// Has no effect: this is the default
     #[arg(short, long)]
     pub detach: bool,
     /// Has no effect: this is the default
@@ -370,6 +404,14 @@ pub struct VersionArgs {
 pub enum VersionFormat {
     Pretty,
     Json,
+}
+
+fn volume(text: &str) -> Result<weft_proto::v1::Mount, values::ValueError> {
+    // In the files, the same path would stand for a volume or a config.
+    if text.starts_with('.') {
+        return Err("the nodes do not have the project's directory; give an absolute path of the context's node, or use weft compose cp".into());
+    }
+    values::mount::volume(text)
 }
 
 fn scale(text: &str) -> Result<(String, u32), String> {

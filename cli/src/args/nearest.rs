@@ -31,6 +31,19 @@ const SIGNAL: &str = "weft kill --signal SIGNAL CONTAINER";
 
 /// Command (empty for all commands), flags, hint.
 const FLAGS: &[(&str, &str, &str)] = &[
+    ("", "timeout t", "set `stop_grace_period` in the file, and run weft compose up"),
+    ("compose down", "rmi", "weft image prune --all, on each node"),
+    (
+        "compose run",
+        "publish p service-ports P",
+        "weft compose run -d, then weft port-forward to its job",
+    ),
+    (
+        "compose up",
+        "renew-anon-volumes V",
+        "weft compose rm --stop --volumes, then weft compose up",
+    ),
+    ("compose up", "yes y", "the only question is answered by --copy-data or --no-copy-data"),
     ("pull", "all-tags a", "weft pull IMAGE:TAG for each tag"),
     ("", "kernel-memory memory-swappiness", MEMORY),
     ("", "domainname", "--hostname NAME.DOMAIN"),

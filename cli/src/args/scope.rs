@@ -66,7 +66,7 @@ fn of_command(command: &Command) -> Scope {
         Command::Compose(args)
             if matches!(
                 args.command,
-                ComposeCommand::Up(_)
+                ComposeCommand::Up { .. }
                     | ComposeCommand::Create(_)
                     | ComposeCommand::Scale { .. }
                     | ComposeCommand::Run { .. }

@@ -11,6 +11,7 @@ mod track;
 
 use std::{collections::BTreeMap, time::Duration};
 
+pub use ends::{finished, since};
 use futures::StreamExt as _;
 use tokio::time::{Instant, timeout_at};
 use tonic::{Code, Status, Streaming};

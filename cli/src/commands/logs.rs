@@ -1,6 +1,8 @@
 //! `weft logs` and `weft service logs`. Each output stream of a container goes to the same local
 //! stream.
 
+pub mod follower;
+
 use std::{collections::HashMap, time::Duration};
 
 use jiff::Timestamp;

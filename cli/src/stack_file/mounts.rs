@@ -32,26 +32,18 @@ impl Converter<'_> {
             volume_nocopy: options.flag("nocopy"),
             volume_subpath: options.text_of("subpath").to_owned(),
             volume_labels: pairs(options, "labels"),
-            volume_scope: options.parse_key(SCOPE, values::mount::scope)?.unwrap_or_default(),
             // The definition of a volume has these.
+            volume_scope: String::new(),
             volume_driver: String::new(),
             volume_options: Default::default(),
             // Only the key `tmpfs` of a service has these.
             tmpfs_options: Vec::new(),
         };
-        if let Some(volume) = self.definition("volumes", &mount.source).filter(|_| kind == "volume")
-        {
-            mount.source = self.name("volumes", &mount.source);
-            if options.get(SCOPE).is_none() {
-                let scope = volume.parse_key(SCOPE, values::mount::scope)?;
-                mount.volume_scope = scope.unwrap_or_default();
-            }
-            mount
-                .volume_labels
-                .extend(volume.flag(SHARED).then(|| (SHARED_LABEL.to_owned(), true.to_string())));
-            if !self.is_external(volume) {
-                self.define_volume(&mut mount, volume)?;
-            }
+        if kind == "volume" {
+            self.apply_definition(&mut mount)?;
+        }
+        if let Some(scope) = options.parse_key(SCOPE, values::mount::scope)? {
+            mount.volume_scope = scope;
         }
         if kind == "volume" && node.flag(SHARED) {
             mount.volume_labels.insert(SHARED_LABEL.to_owned(), true.to_string());
@@ -63,7 +55,17 @@ impl Converter<'_> {
         Ok(mount)
     }
 
-    fn define_volume(&self, mount: &mut v1::Mount, volume: &Node) -> Result<()> {
+    /// Leaves the mount as it is if the files do not define its volume.
+    pub fn apply_definition(&mut self, mount: &mut v1::Mount) -> Result<()> {
+        let Some(volume) = self.definition("volumes", &mount.source) else { return Ok(()) };
+        mount.source = self.name("volumes", &mount.source);
+        mount.volume_scope = volume.parse_key(SCOPE, values::mount::scope)?.unwrap_or_default();
+        mount
+            .volume_labels
+            .extend(volume.flag(SHARED).then(|| (SHARED_LABEL.to_owned(), true.to_string())));
+        if self.is_external(volume) {
+            return Ok(());
+        }
         mount.volume_labels.extend(self.labels(volume));
         mount.volume_driver =
             volume.parse_key("driver", values::mount::plugin)?.unwrap_or_default();

@@ -30,7 +30,9 @@ fn recorded<'a>(state: &'a State, service: &Service) -> Option<&'a HostBinding> 
 pub(crate) fn binding<'a>(state: &'a State, service: &Service) -> Option<&'a HostBinding> {
     let parent = service.spec.container.one_off.and_then(|id| state.service(id));
     let owner = parent.map_or(service, |parent| parent);
-    let found = recorded(state, owner).filter(|_| is_eligible(owner) && !names_node(service))?;
+    // A command that names another node than its service has would not see that one's data.
+    let is_free = names_node(service) && names_node(owner);
+    let found = recorded(state, owner).filter(|_| is_eligible(owner) && !is_free)?;
     (found.is_active || (parent.is_some() && !paths(&service.spec.container).is_empty()))
         .then_some(found)
 }

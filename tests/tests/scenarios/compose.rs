@@ -1,6 +1,7 @@
 //! Files of Compose, with its meaning.
 
 mod data;
+mod foreground;
 mod images;
 mod life_cycle;
 mod selection;

@@ -24,7 +24,7 @@ pub(super) fn is_stopping(task: &v1::Task) -> bool {
 
 /// Returns the last task of each slot that has no running task and will not be restarted. `tasks`
 /// must be of the same spec version.
-pub(super) fn finished<'a>(
+pub fn finished<'a>(
     spec: &v1::ServiceSpec,
     tasks: impl Iterator<Item = &'a v1::Task>,
 ) -> Vec<&'a v1::Task> {
@@ -65,7 +65,7 @@ fn will_restart(spec: &v1::ServiceSpec, task: &v1::Task, ended: usize) -> bool {
         }
 }
 
-pub(super) fn since(task: &v1::Task) -> (i64, i32) {
+pub fn since(task: &v1::Task) -> (i64, i32) {
     let time = task.status.as_ref().and_then(|status| status.since.as_ref());
     time.map_or((0, 0), |time| (time.seconds, time.nanos))
 }

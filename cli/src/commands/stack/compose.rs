@@ -5,6 +5,7 @@ mod cp;
 mod defaults;
 mod down;
 mod fill;
+mod foreground;
 mod former_name;
 mod images;
 pub mod info;
@@ -26,7 +27,10 @@ use self::{
 use super::files::with_warnings;
 use crate::{
     args::{
-        compose::{ComposeArgs, ComposeCommand, DownArgs, ProjectFlags, UpArgs},
+        compose::{
+            ComposeArgs, ComposeCommand, ComposeConfigArgs, DownArgs, ForegroundFlags,
+            ProjectFlags, UpArgs,
+        },
         service::TaskLogFlags,
     },
     commands::{Context, logs, service},
@@ -41,10 +45,13 @@ pub async fn run(client: &Client, args: ComposeArgs, context: &mut Context<'_>) 
     }
     let source = &source;
     match args.command {
-        ComposeCommand::Config { quiet, services } => {
-            config(&source.flags, quiet, services, context)
+        ComposeCommand::Config(args) => config(&source.flags, &args, context),
+        ComposeCommand::Up { args, foreground }
+            if foreground != ForegroundFlags::default() && !args.plan =>
+        {
+            Box::pin(foreground::run(client, source, &args, &foreground, context)).await
         }
-        ComposeCommand::Up(args) => Box::pin(up::run(client, source, &args, context)).await,
+        ComposeCommand::Up { args, .. } => Box::pin(up::run(client, source, &args, context)).await,
         ComposeCommand::Create(args) => {
             Box::pin(up::run(client, source, &UpArgs { no_start: true, ..args }, context)).await
         }
@@ -120,17 +127,17 @@ pub async fn run(client: &Client, args: ComposeArgs, context: &mut Context<'_>) 
     }
 }
 
-pub fn config(
-    flags: &ProjectFlags,
-    quiet: bool,
-    only_names: bool,
-    context: &mut Context<'_>,
-) -> Result {
+pub fn config(flags: &ProjectFlags, args: &ComposeConfigArgs, context: &mut Context<'_>) -> Result {
     let project = with_warnings(context, |warnings| {
-        let project = Source::new(flags.clone()).load(&[], warnings)?;
-        project.convert(Purpose::Check, warnings).map(|_| project)
+        let mut source = Source::new(flags.clone());
+        source.skip_interpolation = args.no_interpolate;
+        let project = source.load(&[], warnings)?;
+        if !args.no_interpolate {
+            project.convert(Purpose::Check, warnings)?;
+        }
+        Ok(project)
     })?;
-    match (quiet, only_names) {
+    match (args.quiet, args.services) {
         (true, _) => Ok(()),
         (_, true) => {
             project.file.root.entries_of("services").try_for_each(|(key, _)| context.line(key))

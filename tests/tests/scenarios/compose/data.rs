@@ -114,3 +114,35 @@ services:
     sh(&lab, "mkdir dist; touch dist/page; sed -i /tools/d compose.yaml; weft compose up").ok();
     sh(&lab, "weft compose exec web ls /uploads/old /uploads/new /dist/page").ok();
 }
+
+#[test]
+fn command_with_further_mounts_runs_where_all_its_data_is() {
+    let lab = project_in(
+        Lab::cluster("compose-run-v", 2, 0),
+        "
+services:
+  db: {<<: *base, volumes: ['rows:/rows', '$PWD/../db:/db']}
+  tool: {<<: *base, volumes: ['$PWD/../db:/db']}
+volumes: {rows: }
+",
+    );
+    sh(&lab, "weft compose up; weft compose exec db touch /rows/one").ok();
+    sh(&lab, r#"weft compose run -v rows:/in:ro -v "$PWD:/out" tool cp /in/one /out; ls one"#).ok();
+    let other = lab.host(1).weft_argv(&["-H", &lab.host(2).uri()]).join(" ");
+    sh(&lab, &format!(r#"! {other} compose run -v "$PWD:/out" tool true 2>&1"#))
+        .prints(&["stays on node n1"]);
+    sh(&lab, "weft compose config --no-interpolate").prints(&["$PWD/../db"]);
+}
+
+#[test]
+fn data_of_a_sidecar_is_copied_to_the_node_of_its_network() {
+    let lab = project_in(
+        Lab::cluster("compose-sidecar", 1, 1),
+        "
+services:
+  vpn: {<<: *base, deploy: {placement: {constraints: [node.role==worker]}}}
+  app: {<<: *base, network_mode: 'service:vpn', volumes: ['./data:/data']}
+",
+    );
+    sh(&lab, "mkdir data; touch data/row; weft compose up --copy-data; weft compose exec app ls /data/row").ok();
+}

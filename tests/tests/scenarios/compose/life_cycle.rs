@@ -139,3 +139,29 @@ volumes: {out: }
     assert_eq!(sh(&lab, &format!("weft compose exec {show}")).ok(), "old 1");
     sh(&lab, "weft compose up; weft compose exec other grep 2 /sql/step").ok();
 }
+
+#[test]
+fn up_and_start_run_a_replica_that_has_exited() {
+    let lab = project(
+        "compose-exited",
+        "
+services:
+  app:
+    <<: *base
+    entrypoint: [sh, -c, 'until rm /quit; do sleep 0.1; done']
+    deploy: {replicas: 2}
+",
+    );
+    sh(&lab, "weft compose up; weft compose exec --index 2 app touch /mark").ok();
+    let other = "weft ps -q --filter name=myapp_app.1";
+    let before = sh(&lab, other).ok();
+    for start in ["up", "start"] {
+        sh(&lab, "weft compose cp --index 2 compose.yaml app:/quit").ok();
+        until_ok(&lab, "weft service ls | grep 1/2");
+        sh(&lab, &format!("weft compose {start}; weft compose exec --index 2 app ls /mark")).ok();
+    }
+    assert_eq!(sh(&lab, other).ok(), before);
+    sh(&lab, "weft compose exec --index 3 app true").refused(1, &["container #3"]);
+    sh(&lab, "weft compose stop; weft node update --availability drain n1").ok();
+    sh(&lab, "weft compose up --no-wait 2>&1").prints(&["loses the files outside its volumes"]);
+}

@@ -47,6 +47,18 @@ impl Project {
         Ok(all)
     }
 
+    /// Gives the mount of a volume the name and the settings that the files declare for it.
+    pub(super) fn apply_definition(&self, mount: &mut weft_proto::v1::Mount) -> Result {
+        let mut converter = Converter {
+            project: &self.file,
+            stack: Some(&self.name),
+            purpose: Purpose::Check,
+            deployment: &mut Deployment::default(),
+            warnings: &mut Vec::new(),
+        };
+        Ok(converter.apply_definition(mount)?)
+    }
+
     /// Returns the names in the cluster of the services whose profiles are active.
     pub(super) fn active(&self) -> BTreeSet<String> {
         self.file
@@ -77,13 +89,14 @@ pub(super) struct Source {
     pub flags: ProjectFlags,
     /// Whether the target of a symbolic link names the project, as in 0.4.0.
     pub follows_links: bool,
+    pub skip_interpolation: bool,
     /// The file `-`, which can be read only once.
     input: OnceLock<String>,
 }
 
 impl Source {
     pub(super) fn new(flags: ProjectFlags) -> Self {
-        Self { flags, follows_links: false, input: OnceLock::new() }
+        Self { flags, follows_links: false, skip_interpolation: false, input: OnceLock::new() }
     }
 
     /// Returns the name that is known without the files.
@@ -148,7 +161,13 @@ impl Source {
                 );
                 warnings.clear();
                 load_compose(
-                    &Options { files: &files, environment, read, ..*options },
+                    &Options {
+                        files: &files,
+                        environment,
+                        read,
+                        skip_interpolation: self.skip_interpolation,
+                        ..*options
+                    },
                     &directory,
                     named,
                     warnings,

@@ -1,12 +1,12 @@
 //! `weft compose run` and `exec`.
 
-use std::io::IsTerminal as _;
+use std::{io::IsTerminal as _, path::Path};
 
-use weft_client::Client;
+use weft_client::{Client, call};
 use weft_docker_types::json::{service::replicas, task::runs};
 use weft_proto::v1;
 
-use super::{project::Source, selection::deployed, up};
+use super::{life_cycle, project::Source, selection::deployed, up};
 use crate::{
     args::{
         compose::{CommandLine, ComposeRunArgs, UpArgs},
@@ -55,8 +55,54 @@ pub(super) async fn run(
         docker_config: context.docker_config.clone(),
         warnings: Default::default(),
     };
+    if !args.volume.is_empty() {
+        leader::check_release(client, "--volume", "0.5.0").await?;
+    }
     Box::pin(prepare(client, source, &args, &mut request, aside)).await?;
+    if let Some(spec) = request.spec.as_mut().filter(|_| !args.volume.is_empty()) {
+        Box::pin(add_mounts(client, source, &args.volume, spec, context)).await?;
+    }
     one_off::run(client, request, &args.line.flags, context).await
+}
+
+/// Adds the mounts of `--volume`, in place of those with the same targets.
+async fn add_mounts(
+    client: &Client,
+    source: &Source,
+    mounts: &[v1::Mount],
+    spec: &mut v1::ServiceSpec,
+    context: &mut Context<'_>,
+) -> Result {
+    let container = spec.container.get_or_insert_default();
+    for mut mount in mounts.iter().cloned() {
+        if mount.r#type == "volume" && !mount.source.is_empty() {
+            source.load(&[], &mut Vec::new())?.apply_definition(&mut mount)?;
+        }
+        let target = Path::new(&mount.target);
+        container.mounts.retain(|other| Path::new(&other.target) != target);
+        container.configs.retain(|other| Path::new(&other.target) != target);
+        container.mounts.push(mount);
+    }
+    let Some(bind) = mounts.iter().find(|mount| mount.r#type == "bind") else { return Ok(()) };
+    let own = call!(client, WHAT, cluster.info(v1::InfoRequest {}))?;
+    if client.stands_in() {
+        return Err(CliError::refused(
+            &bind.source,
+            "is a path of the context's host, which is down or no manager",
+        )
+        .or_hint("weft compose cp"));
+    }
+    spec.placement
+        .get_or_insert_default()
+        .constraints
+        .push(format!("node.hostname=={}", own.hostname));
+    warn(
+        &format!(
+            "{} is a path of node {}, without the data of the project's volumes; the command must run there",
+            bind.source, own.hostname
+        ),
+        context,
+    )
 }
 
 /// Deploys what the command lacks, and adds its settings to the request.
@@ -140,9 +186,16 @@ pub(super) async fn exec(
             "takes a service and a command, and no --entrypoint",
         ));
     }
-    let name = deployed(client, source, &[key]).await?.pop().unwrap_or_default().name;
+    let name =
+        deployed(client, source, std::slice::from_ref(&key)).await?.pop().unwrap_or_default().name;
     let container = match index {
-        Some(slot) => format!("{name}.{slot}"),
+        Some(slot) => {
+            if life_cycle::tasks(client, &name).await?.iter().all(|task| task.slot != slot) {
+                let why = format!("service \"{key}\" is not running container #{slot}");
+                return Err(CliError::refused("compose exec", why).or_hint("weft compose ps"));
+            }
+            format!("{name}.{slot}")
+        }
         None => task_of(client, &name).await?.map_or(name, |task| task.id),
     };
     let args = ExecArgs {
