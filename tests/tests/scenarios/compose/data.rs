@@ -146,3 +146,21 @@ services:
     );
     sh(&lab, "mkdir data; touch data/row; weft compose up --copy-data; weft compose exec app ls /data/row").ok();
 }
+
+#[test]
+fn copy_follows_a_mounted_link_and_leaves_nothing_if_it_fails() {
+    let lab = project(
+        "compose-recopy",
+        "
+services:
+  db: {<<: *base, volumes: ['./data:/data', './data/db:/db', './logs:/logs']}
+",
+    );
+    sh(&lab, "mkdir data disk logs; ln -s ../disk data/db; touch disk/row logs/line; chmod 0 logs")
+        .ok();
+    let weft = lab.host(1).weft_argv(&[]).join(" ");
+    let blind = format!("setpriv --bounding-set -dac_override,-dac_read_search {weft}");
+    sh(&lab, &format!("! {blind} compose up --copy-data"))
+        .prints(&["Removing volume myapp_data-db"]);
+    sh(&lab, "touch disk/later; weft compose up --copy-data; weft compose exec db ls /db/later /logs/line").ok();
+}

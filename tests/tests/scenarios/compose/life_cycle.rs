@@ -2,7 +2,7 @@
 
 use weft_tests::{Lab, TIMEOUT, eventually};
 
-use super::{project, sh};
+use super::{project, project_in, sh};
 
 fn until_ok(lab: &Lab, script: &str) -> String {
     eventually(script, TIMEOUT, || sh(lab, script).text())
@@ -102,7 +102,7 @@ services:
     }
     until_ok(&lab, "weft compose exec app ping -c1 -W1 myapp-db-1");
     assert_eq!(sh(&lab, "weft stack history --format '{{.Release}}' myapp").ok(), "1");
-    let job = sh(&lab, "weft compose run -d db sleep 999").ok();
+    let job = sh(&lab, "weft compose run -d db cat").ok();
     sh(&lab, "weft compose stop db; weft compose rm -f").prints(&["No stopped containers"]);
     sh(&lab, &format!("weft service rm {job}")).ok();
     sh(&lab, "echo n | weft compose rm; weft service inspect myapp_db; weft compose rm -f").ok();
@@ -164,4 +164,20 @@ services:
     sh(&lab, "weft compose exec --index 3 app true").refused(1, &["container #3"]);
     sh(&lab, "weft compose stop; weft node update --availability drain n1").ok();
     sh(&lab, "weft compose up --no-wait 2>&1").prints(&["loses the files outside its volumes"]);
+}
+
+#[test]
+fn stop_does_not_vouch_for_a_node_that_is_down() {
+    let lab = project_in(
+        Lab::cluster("compose-lost", 1, 1),
+        "
+services:
+  db: {<<: *base, deploy: {placement: {constraints: [node.role==worker]}}}
+",
+    );
+    sh(&lab, "weft compose up").ok();
+    lab.host(2).kill9();
+    let stop = sh(&lab, "weft compose stop");
+    stop.warns(&["may still run"]);
+    assert_eq!(stop.stdout, "");
 }

@@ -28,4 +28,5 @@ docker-compose stop
 weft compose up --copy-data
 weft compose exec db ls "${marks[@]}"
 
-/usr/bin/python3 "$(dirname "$0")/compose_sequences.py" "${SEEDS:-1-200}" | tee sequences.log
+# Compose itself fails in a few sequences, which do not count.
+/usr/bin/python3 "$(dirname "$0")/compose_sequences.py" "${SEEDS:-1-205}" | tee sequences.log

@@ -95,7 +95,7 @@ const STACKS: Lines = &[
     ),
     (
         1,
-        "$compose {restart|up --force-recreate|exec $wait web true|run $wait --rm --entrypoint true web|cp stack.yml web:/}",
+        "$compose {restart|up --force-recreate|exec $wait web true|run $wait {--rm|--volume /scratch} --entrypoint true web|cp stack.yml web:/}",
     ),
     (1, "$compose stop {|db|web}; $compose {start|restart|up}"),
     (

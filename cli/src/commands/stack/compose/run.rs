@@ -40,7 +40,8 @@ pub(super) async fn run(
         service: compose_name(&source.name()?, &key),
         args: command,
         tty: args.line.has_terminal(context) && !args.detach,
-        stdin: !args.detach,
+        // As in Compose, a detached command that reads its input keeps running.
+        stdin: true,
         detach: args.detach,
         remove: args.detach && args.rm,
         ..Default::default()
