@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use weft_model::{Desired, Service, ServiceId, State, TaskState, stack};
+use weft_model::{Desired, Service, ServiceId, State, stack};
 
 use crate::{draft::Draft, slots};
 
@@ -41,10 +41,9 @@ pub fn has_exited(state: &State, service: &Service) -> bool {
                 && newest.is_some_and(|task| {
                     task.spec_version == service.spec_version
                         && task.desired != Desired::Remove
-                        && matches!(
-                            task.status.state,
-                            TaskState::Complete | TaskState::Failed | TaskState::Rejected
-                        )
+                        // The task of a global service also ends with the drain of its node.
+&& (service.spec.mode.replicas().is_some() || slots::may_stay(state, service, task))
+&& task.status.state.is_final()
                 })
         })
 }

@@ -45,3 +45,18 @@ fn cycle_stops_at_once() {
     set_stopped(&mut world, true);
     assert!(world.live().is_empty());
 }
+
+#[test]
+fn replica_that_a_reboot_has_ended_counts_as_exited() {
+    let mut world = World::running(1, 1, |spec| {
+        spec.in_project = true;
+        spec.restart.condition = weft_model::spec::RestartCondition::None;
+    });
+    let has_exited =
+        |world: &World| crate::stop::has_exited(&world.state, world.state.service(WEB).unwrap());
+    assert!(!has_exited(&world));
+    let task = world.live().remove(0);
+    world.report(node_id(1), &task, TaskState::Shutdown);
+    world.finish();
+    assert!(has_exited(&world));
+}
