@@ -123,12 +123,19 @@ pub struct Deployed {
 }
 
 impl Deployed {
-    /// Leaves the services that were running already out of the wait, and the one that `run` is for.
-    pub fn only_started(mut self) -> Self {
+    /// Limits the wait to the dependencies of `run` that start now, or must be healthy or complete.
+    pub fn only_needed(mut self) -> Self {
         let v1::DeployStackRequest { services, run_of, .. } = &mut self.request;
+        let conditional = Vec::from_iter(
+            services
+                .iter()
+                .flat_map(|spec| stack::dependencies(&spec.labels))
+                .filter(|(_, condition)| *condition != stack::Condition::Started)
+                .map(|(name, _)| name.to_owned()),
+        );
         services.retain(|spec| {
-            spec.name != *run_of
-                && self.before.get(&spec.name).is_none_or(|old| old.desired_tasks == 0)
+            let starts = self.before.get(&spec.name).is_none_or(|old| old.desired_tasks == 0);
+            spec.name != *run_of && (starts || conditional.contains(&spec.name))
         });
         self
     }

@@ -79,9 +79,7 @@ impl Draft {
         self.services(&specs, request, ids)?;
         self.bind_hosts(request)?;
         self.start_deployed(&before, request)?;
-        if !request.no_recreate {
-            self.stage(&before, request)?;
-        }
+        self.stage(&before, request)?;
         let mut terms = route_certificates::terms(&before);
         let mut firewalls = routes::firewalls(&before);
         // Only now, because services may share a volume.
@@ -133,13 +131,14 @@ impl Draft {
     fn stage(&mut self, before: &State, request: &v1::DeployStackRequest) -> Result<(), Status> {
         let state = self.state.clone();
         for service in request.services.iter().filter_map(|it| state.service_named(&it.name)) {
-            let is_changed = before.service(service.id) != Some(service);
+            let is_changed = !request.no_recreate && before.service(service.id) != Some(service);
             if let Some(pause) =
                 services::pause_after(service, request.pause_after).filter(|_| is_changed)
             {
                 self.apply_silently(pause)?;
             }
             if service.spec.mode.is_job()
+                && service.spec.name != request.run_of
                 && hold::failure(&state, service).is_some()
                 && hold::is_awaited(&state, service)
                 && state.supports(Task::HANDOVER_LEVEL)

@@ -181,3 +181,21 @@ services:
     stop.warns(&["may still run"]);
     assert_eq!(stop.stdout, "");
 }
+
+#[test]
+fn one_off_command_waits_until_its_migration_has_succeeded() {
+    let lab = project(
+        "compose-gate",
+        "
+services:
+  migrate: {<<: *base, entrypoint: [ls, /out/fixed], volumes: ['out:/out']}
+  test: {<<: *base, depends_on: {migrate: {condition: service_completed_successfully}}}
+volumes: {out: }
+",
+    );
+    for _ in 0..2 {
+        sh(&lab, "! weft compose run test true 2>&1").prints(&["myapp_migrate.1 failed"]);
+    }
+    sh(&lab, "weft compose run --entrypoint touch migrate /out/fixed; weft compose run test true")
+        .ok();
+}

@@ -166,7 +166,7 @@ async fn prepare(
     }
     let flags = &up::flags(&up);
     let deployed = deploy::send(client, WHAT, deployment, before, flags, context).await?;
-    deployed.only_started().wait(client, WHAT, flags, context).await
+    deployed.only_needed().wait(client, WHAT, flags, context).await
 }
 
 pub(super) async fn exec(
