@@ -5,7 +5,7 @@ use weft_docker_types::values;
 use weft_model::spec::SHARED_LABEL;
 use weft_proto::v1;
 
-use super::{Converter, pairs};
+use super::{Converter, Purpose, pairs};
 
 /// Key for the scope, in the definition of a volume or in one of its mounts.
 pub(super) const SCOPE: &str = "x-weft-scope";
@@ -70,6 +70,13 @@ impl Converter<'_> {
         mount.volume_driver =
             volume.parse_key("driver", values::mount::plugin)?.unwrap_or_default();
         mount.volume_options = pairs(volume, "driver_opts");
+        let is_relative = mount.volume_driver.is_empty()
+            && mount.volume_options.get("device").is_some_and(|device| device.starts_with('.'));
+        if is_relative && self.project.is_compose && self.purpose != Purpose::Check {
+            return Err(volume
+                .diagnostic("no node has a relative `device`")
+                .hint("mount the directory in the service's `volumes`, or give an absolute path"));
+        }
         Ok(())
     }
 }

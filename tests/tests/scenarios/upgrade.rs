@@ -158,7 +158,7 @@ fn project_of_0_4_0_returns_to_its_host_paths_after_down() {
         "
 name: shop
 services:
-  app: {{image: app, init: true, volumes: ['{directory}/app:/app']}}
+  app: {{image: app, init: true, volumes: ['{directory}/app:/app', './media:/m', './media/uploads:/u']}}
   db:
     image: app
     init: true
@@ -189,7 +189,7 @@ services:
     });
     first.cli("node update --label-add disk=ssd n1").ok();
     compose("down -v");
-    compose("up");
+    first.cli(&format!("compose -f {file} up")).warns(&["./media/uploads covers any files"]);
     assert_eq!(nodes(), "n1\nn2");
     compose("down -v");
     old_up(2);

@@ -164,3 +164,26 @@ services:
         .prints(&["Removing volume myapp_data-db"]);
     sh(&lab, "touch disk/later; weft compose up --copy-data; weft compose exec db ls /db/later /logs/line").ok();
 }
+
+#[test]
+fn data_that_a_service_will_not_see_is_named() {
+    let lab = project(
+        "compose-unseen",
+        "
+services:
+  db:
+    <<: *base
+    volumes: ['typo:/rows', '$PWD/../host:/host', './dumps:/docker-entrypoint-initdb.d']
+    deploy: {placement: {constraints: [node.role==manager]}}
+  tool: {<<: *base, profiles: [tools]}
+volumes: {typo: {external: true}}
+",
+    );
+    sh(&lab, "mkdir dumps ../host; touch ../host/row; weft compose up --copy-data 2>&1").prints(&[
+        "typo starts empty: it is external",
+        "/host is not copied",
+        "no data is copied for myapp_tool",
+        "./dumps: files",
+    ]);
+    sh(&lab, "sed -i 's/external: true/driver_opts: {o: bind, device: .}/' compose.yaml; ! weft compose up 2>&1").prints(&["relative `device`"]);
+}

@@ -25,6 +25,7 @@ docker-compose up -d
 docker-compose exec -T db touch "${marks[@]}"
 gives 1 '*still runs in Docker*' weft compose up --copy-data
 docker-compose stop
+gives 0 '*moved_named does not get the files*' weft compose up --plan
 weft compose up --copy-data
 weft compose exec db ls "${marks[@]}"
 

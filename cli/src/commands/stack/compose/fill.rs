@@ -1,6 +1,7 @@
 //! Fills new volumes from the directories of a project, before their first task starts.
 
 mod docker;
+pub(super) mod left_behind;
 #[cfg(target_os = "linux")]
 mod pack;
 
@@ -70,44 +71,71 @@ pub(super) async fn choose(
     Ok(chosen)
 }
 
-/// Returns the volumes of the local Docker to copy, and names the new volumes that start empty.
+#[derive(Clone, Copy)]
+pub(super) struct Options {
+    pub flags: DataFlags,
+    pub is_plan: bool,
+    /// Whether the user has chosen to copy other data, or all.
+    pub moves_in: bool,
+}
+
+/// Returns the volumes of the local Docker to copy, and names the new volumes that start empty
+/// against the user's expectation. `known` are volumes that the cluster has.
 pub(super) async fn choose_from_docker(
     client: &Client,
     project: &str,
     request: &v1::DeployStackRequest,
-    flags: DataFlags,
+    known: &BTreeSet<String>,
+    Options { flags, is_plan, moves_in }: Options,
     context: &mut Context<'_>,
 ) -> Result<Vec<Directory>> {
-    let containers = docker::Containers::of(project).await;
+    let containers = tokio::sync::OnceCell::new();
     let mut seen = BTreeSet::new();
     let mut chosen = Vec::new();
     for (spec, mount, slot, volume) in volumes(request) {
         let is_plain = mount.volume_options.is_empty() && mount.volume_driver.is_empty();
         if !is_plain
             || mount.volume_labels.contains_key(stack::DIRECTORY)
+            || (known.contains(&volume) && !moves_in)
             || !seen.insert(volume.clone())
         {
             continue;
         }
         let path = match mount.volume_labels.contains_key(stack::UNNAMED) {
-            true => containers.unnamed_volume(&spec.name, slot, &mount.target),
+            _ if flags.no_copy_data => None,
+            true => containers
+                .get_or_init(|| docker::Containers::of(project))
+                .await
+                .unnamed_volume(&spec.name, slot, &mount.target),
             false => docker::named_volume(&volume).await,
         };
-        let is_new = !exists(client, &volume).await;
         // The engine may be on another machine.
         let Some(path) = path.filter(|path| path.try_exists().unwrap_or(true)) else {
-            if is_new {
-                warn(
-                    &format!("volume {volume} starts empty: no Docker on this machine has it"),
-                    context,
-                )?;
+            let is_external = stack::name(&mount.volume_labels).is_none();
+            if (moves_in || is_external) && !exists(client, &volume).await {
+                let why = if is_external {
+                    "it is external, but no node is known to have it"
+                } else {
+                    "no Docker on this machine has it"
+                };
+                warn(&format!("volume {volume} starts empty: {why}"), context)?;
             }
             continue;
         };
+        let is_new = !exists(client, &volume).await;
         let shown = format!("Docker's volume at {} of {}", mount.target, spec.name);
         let directory = Directory { path, shown, volume, is_new, has_files: true };
         if !is_new {
             warn_of_existing(&directory, context)?;
+        } else if is_plan || !(flags.copy_data || can_ask(context)) {
+            // Scripts deploy from machines whose Docker has the volumes of a developer.
+            warn(
+                &format!(
+                    "without --copy-data, the new volume {} does not get the files of {}",
+                    directory.volume, directory.shown
+                ),
+                context,
+            )?;
         } else if flags.copy_data || ask(&one_line(&directory.shown), context)? {
             chosen.push(directory);
         }
@@ -153,8 +181,12 @@ fn warn_of_existing(
     warn(&text, context)
 }
 
+fn can_ask(context: &Context<'_>) -> bool {
+    context.terminal.err && std::io::stdin().is_terminal()
+}
+
 fn ask(shown: &str, context: &mut Context<'_>) -> Result<bool> {
-    if context.terminal.err && std::io::stdin().is_terminal() {
+    if can_ask(context) {
         let question = format!(
             "{shown} has files. Copy them to the cluster? With no, its volume starts empty. [yes/no] "
         );
@@ -181,7 +213,8 @@ pub(super) async fn copy(
     leader::check_release(client, WHAT, "0.5.0").await?;
     let project =
         request.services.first().and_then(|spec| stack::name(&spec.labels)).unwrap_or_default();
-    if let Some(name) = docker::Containers::of(project).await.running() {
+    let paths = Vec::from_iter(directories.iter().map(|directory| directory.path.as_path()));
+    if let Some(name) = docker::writer(project, &paths).await {
         let why =
             format!("{name} still runs in Docker, and what it writes from now on would be lost");
         return Err(CliError::refused(WHAT, why).or_hint("docker compose stop"));

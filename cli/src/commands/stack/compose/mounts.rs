@@ -219,6 +219,9 @@ impl Replacer<'_> {
                     continue;
                 }
                 let target = target.display().to_string();
+                if let Some(outer) = self.covered_volume(path, &spec.name, &target) {
+                    warnings.push(usage.node.diagnostic(format!("{shown} covers any files in {} of volume {outer}; to reach them: weft compose run -v {outer}:/former SERVICE", inner.display())));
+                }
                 lines.push(format!("{shown}: also at {target} of {}", spec.name));
                 let container = request.services[usage.service].container.get_or_insert_default();
                 container.mounts.push(v1::Mount {
@@ -229,6 +232,14 @@ impl Replacer<'_> {
             }
         }
         lines
+    }
+
+    /// Returns the existing volume of `path`, unless the service already has a mount at `target` in it.
+    fn covered_volume(&self, path: &Path, service: &str, target: &str) -> Option<&String> {
+        let (_, volume) = self.tree.volume_of(path)?;
+        let deployed = self.present.services.iter().filter(|old| old.name == service);
+        let is_new = deployed.flat_map(|old| mounts_of(old)).all(|mount| mount.target != target);
+        self.present.volumes.get(volume).filter(|_| is_new)
     }
 
     fn warn_of_other_projects(&self, warnings: &mut Vec<Diagnostic>) {

@@ -77,6 +77,7 @@ pub(super) async fn prepare(
             }
             Ok((project.name, deployment, replaced))
         })?;
+    let known_volumes = present.volumes;
     let present = Vec::from_iter(
         present.services.into_iter().filter(|spec| stack::name(&spec.labels) == Some(&name)),
     );
@@ -124,11 +125,24 @@ pub(super) async fn prepare(
     plan.iter()
         .filter(|_| args.plan || !args.quiet)
         .try_for_each(|line| context.line(&one_line(line)))?;
-    if !args.plan && (args.data.copy_data || !copied.is_empty()) {
-        copied.extend(
-            fill::choose_from_docker(client, &name, &deployment.request, args.data, context)
-                .await?,
-        );
+    let moves_in = args.data.copy_data || !copied.is_empty();
+    let options = fill::Options { flags: args.data, is_plan: args.plan, moves_in };
+    copied.extend(
+        fill::choose_from_docker(
+            client,
+            &name,
+            &deployment.request,
+            &known_volumes,
+            options,
+            context,
+        )
+        .await?,
+    );
+    if moves_in {
+        let node = own.map(|own| own.hostname.as_str());
+        for text in fill::left_behind::warnings(&deployment.request, before, node) {
+            warn(&text, context)?;
+        }
     }
     fill::copy(client, &copied, &deployment.request, context).await?;
     deployment.request.no_recreate = args.no_recreate;

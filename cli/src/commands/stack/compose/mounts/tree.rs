@@ -243,7 +243,13 @@ fn is_data(
         (Some(told), _) => told == "data",
         (None, None) => is_written_elsewhere,
         (None, Some(_)) => {
-            has_volume || is_empty(path) || uses.iter().filter(|it| writes(it)).any(is_for_data)
+            // Databases read their dumps from there, which the user may add later.
+            let is_for_dumps = uses
+                .iter()
+                .all(|mount| mount.text_of("target").trim_end_matches('/').ends_with("initdb.d"));
+            has_volume
+                || (is_empty(path) && !is_for_dumps)
+                || uses.iter().filter(|it| writes(it)).any(is_for_data)
         }
     })
 }
