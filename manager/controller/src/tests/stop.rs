@@ -55,8 +55,19 @@ fn replica_that_a_reboot_has_ended_counts_as_exited() {
     let has_exited =
         |world: &World| crate::stop::has_exited(&world.state, world.state.service(WEB).unwrap());
     assert!(!has_exited(&world));
-    let task = world.live().remove(0);
-    world.report(node_id(1), &task, TaskState::Shutdown);
+    let report = TaskReport {
+        task: world.live()[0].id,
+        state: TaskState::Shutdown,
+        message: String::new(),
+        error: "the host has restarted".to_owned(),
+        exit_code: None,
+        pid: 0,
+        released: true,
+        unhealthy: false,
+        prepared: false,
+        unready: false,
+    };
+    world.apply(Command::Report { node: node_id(1), reports: vec![report] });
     world.finish();
     assert!(has_exited(&world));
 }
