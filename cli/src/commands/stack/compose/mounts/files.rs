@@ -109,7 +109,8 @@ fn holes(
     specs: &[v1::ServiceSpec],
     tree: &Tree,
 ) -> BTreeMap<PathBuf, archive::Hole> {
-    let (mut holes, mut counts) = (BTreeMap::new(), BTreeMap::<PathBuf, usize>::new());
+    let mut holes = BTreeMap::new();
+    let mut counts = BTreeMap::<PathBuf, usize>::new();
     for (usage, container) in
         uses.iter().filter_map(|it| Some((it, specs[it.service].container.as_ref()?)))
     {
