@@ -1,11 +1,11 @@
 //! One host with its namespaces, directories and daemon.
 
 use std::{
-    cell::{Cell, RefCell},
     fs,
     os::unix::net::UnixStream,
     path::{Path, PathBuf},
     process::{Child, Stdio},
+    sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
@@ -28,13 +28,13 @@ pub struct Host {
     namespaces: Namespaces,
     dir: PathBuf,
     cgroups: Cgroups,
-    daemon: RefCell<Option<Child>>,
-    own_clock: Cell<bool>,
-    has_real_timers: Cell<bool>,
+    daemon: Mutex<Option<Child>>,
+    own_clock: Mutex<bool>,
+    has_real_timers: Mutex<bool>,
     /// Program of the daemon and the command line.
-    program: RefCell<PathBuf>,
+    program: Mutex<PathBuf>,
     /// Environment variables (`K=V`) for the next start of the daemon.
-    environment: RefCell<Vec<String>>,
+    environment: Mutex<Vec<String>>,
 }
 
 /// Debian's `faketime` library, which sets the time of day of a process that preloads it.
@@ -85,16 +85,16 @@ impl Host {
         let cgroups = cgroups.child(&name);
         let namespaces = enter(Namespaces::new(&name, lab, cgroups.clone()));
         switch::connect(switch, number, &namespaces).expect("the host can be connected");
-        let (daemon, environment) = (RefCell::default(), RefCell::default());
-        let program = RefCell::new(weft_binary());
+        let (daemon, environment) = (Mutex::default(), Mutex::default());
+        let program = Mutex::new(weft_binary());
         Self {
             number,
             namespaces,
             dir,
             cgroups,
             daemon,
-            own_clock: Cell::default(),
-            has_real_timers: Cell::new(crate::soak()),
+            own_clock: Mutex::default(),
+            has_real_timers: Mutex::new(crate::soak()),
             program,
             environment,
         }
@@ -135,7 +135,7 @@ impl Host {
         let (file, next) = (self.clock_file(), self.dir.join("clock.new"));
         fs::write(&next, offset).expect("the lab's directory can be written");
         fs::rename(next, file).expect("the lab's directory can be written");
-        self.own_clock.set(true);
+        *lock(&self.own_clock) = true;
     }
 
     fn clock_file(&self) -> PathBuf {
@@ -144,7 +144,7 @@ impl Host {
 
     /// Returns the command prefix that starts the daemon with its own clock.
     fn with_clock(&self) -> Vec<String> {
-        if !self.own_clock.get() {
+        if !*lock(&self.own_clock) {
             return Vec::new();
         }
         assert!(Path::new(FAKETIME).exists(), "{FAKETIME} is missing: apt-get install faketime");
@@ -162,18 +162,18 @@ impl Host {
 
     /// Makes the certificates in a PEM file the system's authorities, from the daemon's next start.
     pub fn trusts(&self, file: &Path) {
-        self.environment.borrow_mut().push(format!("SSL_CERT_FILE={}", file.display()));
+        lock(&self.environment).push(format!("SSL_CERT_FILE={}", file.display()));
     }
 
     /// From its next start, the daemon takes a silent node for down after 8 seconds, as a
     /// release build always does. That is the default only in the soak.
     pub fn use_real_timers(&self) {
-        self.has_real_timers.set(true);
+        *lock(&self.has_real_timers) = true;
     }
 
     /// Gives the daemon short timers in the soak too.
     pub fn shorten_timers(&self) {
-        self.has_real_timers.set(false);
+        *lock(&self.has_real_timers) = false;
     }
 
     /// Starts the daemon and waits until it responds.
@@ -186,7 +186,7 @@ impl Host {
     #[track_caller]
     pub fn wait_until_ready(&self) {
         eventually(&format!("the daemon of {} responds", self.name()), TIMEOUT, || {
-            if let Some(child) = self.daemon.borrow_mut().as_mut()
+            if let Some(child) = lock(&self.daemon).as_mut()
                 && let Ok(Some(status)) = child.try_wait()
             {
                 panic!("the daemon of {} ended: {status}", self.name());
@@ -201,9 +201,9 @@ impl Host {
     /// Starts a daemon that is killed at a failpoint (see `failpoint` of the runtime). Later starts
     /// are not affected. Returns when the daemon responds or has ended.
     pub fn start_dying_at(&self, point: &str) {
-        self.environment.replace(vec![format!("WEFT_FAILPOINT={point}")]);
+        *lock(&self.environment) = vec![format!("WEFT_FAILPOINT={point}")];
         self.start_with(&[]);
-        self.environment.take();
+        lock(&self.environment).clear();
         eventually("the daemon responds or has ended", TIMEOUT, || {
             if self.has_died() { Ok(String::new()) } else { self.weft(&["info"]).text() }
         });
@@ -211,18 +211,18 @@ impl Host {
 
     /// Starts a daemon that writes the names of the failpoints it passes to a file.
     pub fn start_listing(&self, file: &Path) {
-        self.environment.replace(vec![format!("WEFT_FAILPOINT_LIST={}", file.display())]);
+        *lock(&self.environment) = vec![format!("WEFT_FAILPOINT_LIST={}", file.display())];
         self.start();
-        self.environment.take();
+        lock(&self.environment).clear();
     }
 
     /// From its next start, the daemon waits at each `failpoint::hold` that has a file in `directory`.
     pub fn holds_at(&self, directory: &Path) {
-        self.environment.replace(vec![format!("WEFT_HOLDS={}", directory.display())]);
+        *lock(&self.environment) = vec![format!("WEFT_HOLDS={}", directory.display())];
     }
 
     pub fn has_died(&self) -> bool {
-        let mut daemon = self.daemon.borrow_mut();
+        let mut daemon = lock(&self.daemon);
         let died = daemon.as_mut().is_none_or(|child| !matches!(child.try_wait(), Ok(None)));
         if died {
             *daemon = None;
@@ -232,23 +232,22 @@ impl Host {
 
     /// Starts the daemon with additional options, without waiting until it responds.
     pub fn start_with(&self, more: &[&str]) {
-        assert!(self.daemon.borrow().is_none(), "the daemon of {} is already running", self.name());
-        *self.daemon.borrow_mut() =
-            Some(self.spawn_daemon(&self.state_dir(), &self.run_dir(), more));
+        assert!(lock(&self.daemon).is_none(), "the daemon of {} is already running", self.name());
+        *lock(&self.daemon) = Some(self.spawn_daemon(&self.state_dir(), &self.run_dir(), more));
     }
 
     /// Sets the program for commands from now on, and for the daemon from its next start.
     pub fn runs(&self, program: &Path) {
-        program.clone_into(&mut self.program.borrow_mut());
+        program.clone_into(&mut lock(&self.program));
     }
 
     /// Starts a separate daemon in this host's namespaces with these directories. The caller owns
     /// the process.
     pub fn spawn_daemon(&self, state: &Path, run: &Path, more: &[&str]) -> Child {
-        let (program, name) = (self.program.borrow().clone(), self.name());
+        let (program, name) = (lock(&self.program).clone(), self.name());
         let text = |path: &Path| path.display().to_string();
         let (program, state, run) = (text(&program), text(state), text(run));
-        let (clock, environment) = (self.with_clock(), self.environment.borrow().clone());
+        let (clock, environment) = (self.with_clock(), lock(&self.environment).clone());
         let mut argv: Vec<&str> = clock.iter().map(String::as_str).collect();
         if !environment.is_empty() {
             argv.push("env");
@@ -271,7 +270,7 @@ impl Host {
         let log = log.expect("the log can be written");
         self.namespaces
             .command(&argv)
-            .envs((!self.has_real_timers.get()).then_some(("WEFT_SHORT_TIMERS", "1")))
+            .envs((!*lock(&self.has_real_timers)).then_some(("WEFT_SHORT_TIMERS", "1")))
             .stdout(log.try_clone().expect("the log can be shared"))
             .stderr(Stdio::from(log))
             .spawn()
@@ -279,7 +278,7 @@ impl Host {
     }
 
     pub fn kill9(&self) {
-        let mut child = self.daemon.borrow_mut().take().expect("the daemon is running");
+        let mut child = lock(&self.daemon).take().expect("the daemon is running");
         child.kill().expect("the daemon can be killed");
         child.wait().expect("the daemon is a child process");
     }
@@ -287,7 +286,7 @@ impl Host {
     /// Stops the daemon with SIGTERM and waits for its end.
     #[track_caller]
     pub fn stop(&self) {
-        let mut child = self.daemon.borrow_mut().take().expect("the daemon is running");
+        let mut child = lock(&self.daemon).take().expect("the daemon is running");
         kill(pid_of(&child), Signal::SIGTERM).expect("the daemon can be signalled");
         eventually("the daemon ends after SIGTERM", TIMEOUT, || match child.try_wait() {
             Ok(Some(status)) => Ok(status),
@@ -297,7 +296,7 @@ impl Host {
 
     /// Pauses the daemon with SIGSTOP, or resumes it.
     pub fn freeze(&self, frozen: bool) {
-        let daemon = self.daemon.borrow();
+        let daemon = lock(&self.daemon);
         let child = daemon.as_ref().expect("the daemon is running");
         let signal = if frozen { Signal::SIGSTOP } else { Signal::SIGCONT };
         kill(pid_of(child), signal).expect("the daemon can be signalled");
@@ -312,15 +311,15 @@ impl Host {
 
     /// Returns the daemon's process ID.
     pub fn pid(&self) -> u32 {
-        self.daemon.borrow().as_ref().expect("the daemon is running").id()
+        lock(&self.daemon).as_ref().expect("the daemon is running").id()
     }
 
     /// Runs `weft ARGS` on this host.
     pub fn weft(&self, args: &[&str]) -> Output {
-        let program = self.program.borrow().display().to_string();
+        let program = lock(&self.program).display().to_string();
         let mut argv = vec![program.as_str()];
         argv.extend(args);
-        let is_like_library = *self.program.borrow() == built("weft");
+        let is_like_library = *lock(&self.program) == built("weft");
         let answer = match is_polling() && is_like_library {
             true => query::run(&self.run_dir().join("weft.sock"), args),
             false => None,
@@ -338,7 +337,7 @@ impl Host {
 
     /// Returns the arguments of `weft ARGS`, for [`Self::command`].
     pub fn weft_argv(&self, args: &[&str]) -> Vec<String> {
-        let program = self.program.borrow().display().to_string();
+        let program = lock(&self.program).display().to_string();
         std::iter::once(program).chain(args.iter().map(|arg| (*arg).to_owned())).collect()
     }
 
@@ -425,9 +424,14 @@ fn pid_of(child: &Child) -> Pid {
 
 impl Drop for Host {
     fn drop(&mut self) {
-        if let Some(mut child) = self.daemon.borrow_mut().take() {
+        if let Some(mut child) = lock(&self.daemon).take() {
             let _ = child.kill();
             let _ = child.wait();
         }
     }
+}
+
+/// Ignores poisoning, so that a test that has failed still cleans up.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
