@@ -28,12 +28,11 @@ impl Store {
         self.change_record(id, |record| record.pulled = false)
     }
 
-    /// Returns the used part of the store's disk in percent, as `df` computes it.
+    /// Returns the used part of the store's disk in percent: of its blocks or inodes, whichever is more.
     pub fn disk_used(&self) -> Result<u64, Error> {
         let disk = nix::sys::statvfs::fstatvfs(&self.disk);
         let disk = disk.map_err(|errno| Error::io("access", &self.dir)(errno.into()))?;
-        let used = disk.blocks().saturating_sub(disk.blocks_free());
-        Ok((used * 100).div_ceil((used + disk.blocks_available()).max(1)))
+        Ok(weft_os::disk::DiskUse::of(&disk).percent())
     }
 
     /// Removes layers of failed pulls, then images until at most `percent` of the disk are used.
