@@ -1,6 +1,6 @@
 //! `weft daemon`: its flags, errors and exit codes.
 
-use std::io;
+use std::{io, time::Duration};
 
 use clap::FromArgMatches as _;
 use tokio::runtime::Builder;
@@ -11,12 +11,16 @@ use weft_daemon::{Failure, args::DaemonArgs};
 /// after which it does not restart the daemon; scripts get 1 for every failure.
 const SETTINGS_EXIT: &str = "WEFT_SETTINGS_EXIT_CODE";
 
+/// Time for blocking calls to return when the daemon stops. One on a hung share never does.
+const BLOCKED_CALLS: Duration = Duration::from_secs(5);
+
 /// Runs the daemon until it is stopped.
 pub fn run(cli: &Cli) -> Result<(), CliError> {
     let args = args(cli).ok_or_else(|| CliError::usage("daemon", "invalid flags"))?;
     crate::memory::keep_little();
-    let ended = runtime(Builder::new_multi_thread().on_thread_park(crate::memory::return_freed))?
-        .block_on(weft_daemon::run(args));
+    let runtime = runtime(Builder::new_multi_thread().on_thread_park(crate::memory::return_freed))?;
+    let ended = runtime.block_on(weft_daemon::run(args));
+    runtime.shutdown_timeout(BLOCKED_CALLS);
     ended.map_err(|failure| error(&failure))
 }
 
