@@ -716,6 +716,22 @@ impl Command {
         )
     }
 
+    /// Returns whether the command adds an object. It can wait until a full disk has room again.
+    pub fn adds_object(&self) -> bool {
+        matches!(
+            self,
+            Self::AddNode { .. }
+                | Self::CreateNetwork { .. }
+                | Self::CreatePluginNetwork { .. }
+                | Self::CreateService { .. }
+                | Self::CreateSecret { .. }
+                | Self::UpdateSecret { .. }
+                | Self::StartMove { .. }
+                | Self::AddDevice { .. }
+                | Self::AddFault { .. }
+        )
+    }
+
     /// Validates user input. Only called when a command is proposed: entries of the log were
     /// checked by the rules of their time.
     pub fn check(&self) -> Result<(), Invalid> {

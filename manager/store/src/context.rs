@@ -31,7 +31,7 @@ pub(crate) struct RaftContext {
     /// The last refusal between this manager and each other one, in either direction.
     refusals: Mutex<BTreeMap<u64, Refusal>>,
     /// Managers whose disks were nearly full in their last answer.
-    short: Mutex<BTreeSet<u64>>,
+    short: Mutex<BTreeMap<u64, Space>>,
     /// Time of each manager's last answer.
     answered: Mutex<BTreeMap<u64, Instant>>,
     /// The leader whose entries or heartbeats were last accepted, and when.
@@ -197,17 +197,26 @@ impl RaftContext {
         let mut short = lock(&self.short);
         match space {
             Space::Enough => drop(short.remove(&number)),
-            Space::Low | Space::Out => drop(short.insert(number)),
+            Space::Low | Space::Out => drop(short.insert(number, space)),
         }
     }
 
     /// Returns the managers whose disks are nearly full, including this one.
     pub(crate) fn short_of_room(&self) -> BTreeSet<u64> {
-        let mut short = lock(&self.short).clone();
+        let mut short = BTreeSet::from_iter(lock(&self.short).keys().copied());
         if self.room.space() != Space::Enough {
             short.insert(self.number);
         }
         short
+    }
+
+    /// Returns the other managers that refuse entries for lack of space.
+    pub(crate) fn out_of_room(&self) -> BTreeSet<u64> {
+        lock(&self.short)
+            .iter()
+            .filter(|(_, space)| **space == Space::Out)
+            .map(|(number, _)| *number)
+            .collect()
     }
 
     pub(crate) fn refusals(&self) -> BTreeMap<u64, Refusal> {

@@ -1,11 +1,11 @@
 //! Free disk space, checked before anything is written for a caller.
 //!
 //! The Raft library stops at the first failed write, and a process that was stopped by a full disk
-//! cannot start again. So some space is reserved: below [`DiskSpace`]'s reserve new proposals are
-//! refused, which leaves room for votes, snapshots, entries already proposed, and the first entry
+//! cannot start again. So some space is reserved: below [`DiskSpace`]'s reserve only essential proposals
+//! are taken, which leaves room for votes, snapshots, entries already proposed, and the first entry
 //! of a new leader. Below a part of the reserve a manager also refuses entries from the leader. In
-//! addition, blocks behind the end of the log are allocated in advance for votes, in case something
-//! else fills the disk.
+//! addition, blocks behind the end of the log are allocated in advance, in case something else
+//! fills the disk.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
@@ -17,6 +17,7 @@ use std::time::{Duration, Instant};
 
 use nix::errno::Errno;
 use nix::fcntl::{FallocateFlags, fallocate};
+use nix::sys::statfs::{BTRFS_SUPER_MAGIC, statfs};
 use nix::sys::statvfs::statvfs;
 use serde::{Deserialize, Serialize};
 
@@ -26,8 +27,10 @@ use crate::log::memory::MemoryDisk;
 /// Fraction of the reserve below which entries from the leader are refused, too: one chunk of the
 /// log with the default reserve.
 const FLOOR_PART: u64 = 4;
-/// Bytes allocated behind the end of the log. A vote has about 60.
-const AHEAD_BYTES: u64 = 1024 * 1024;
+/// Bytes allocated behind the end of the log.
+const AHEAD_BYTES: u64 = 4 * 1024 * 1024;
+/// The part of them that only votes may use. A vote has about 60.
+const VOTE_BYTES: u64 = 256 * 1024;
 /// Unit of `st_blocks`, regardless of the file system's block size (stat(2)).
 const STAT_BLOCK_BYTES: u64 = 512;
 /// Time for which the free space is remembered: every proposal and message asks for it.
@@ -41,7 +44,7 @@ pub(crate) enum Space {
     /// Above the reserve. Managers of earlier versions do not send it.
     #[default]
     Enough,
-    /// Below the reserve: new proposals are refused.
+    /// Below the reserve: only essential proposals are taken.
     Low,
     /// So low that entries from the leader are refused, too.
     Out,
@@ -92,6 +95,21 @@ impl DiskSpace {
             free if free >= self.reserve / FLOOR_PART => Space::Low,
             _ => Space::Out,
         }
+    }
+
+    /// Returns whether the log can grow by `bytes` without a new block or file.
+    pub(crate) fn is_allocated(&self, bytes: u64) -> bool {
+        let SpaceSource::Disk { log, .. } = &self.place else { return false };
+        // Btrfs overwrites no block, and needs free ones for its metadata.
+        if statfs(log).is_ok_and(|disk| disk.filesystem_type() == BTRFS_SUPER_MAGIC) {
+            return false;
+        }
+        let chunk = newest_chunk(log).ok().flatten().and_then(|path| path.metadata().ok());
+        chunk.is_some_and(|chunk| {
+            let allocated =
+                (chunk.blocks() * STAT_BLOCK_BYTES).min(crate::log::disk::CHUNK_BYTES as u64);
+            chunk.len() + bytes + VOTE_BYTES <= allocated
+        })
     }
 
     /// Allocates blocks behind the end of the log.
@@ -157,7 +175,9 @@ mod tests {
             File::create(log.join(name)).expect("makes it").write_all(b"vote").expect("writes");
         }
         let room = DiskSpace::new(&Backend::Disk(dir.path().to_owned()), "log", 1);
+        assert!(!room.is_allocated(1));
         room.keep_ahead().expect("the file system can");
+        assert!(room.is_allocated(AHEAD_BYTES / 2) && !room.is_allocated(AHEAD_BYTES));
         let about = |name: &str| fs::metadata(log.join(name)).expect("is there");
         assert!(about("r-001.wal").blocks() * STAT_BLOCK_BYTES >= AHEAD_BYTES);
         assert_eq!(about("r-001.wal").len(), 4, "its end stays where it was");

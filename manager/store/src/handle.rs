@@ -26,6 +26,7 @@ use crate::{
 /// Maximum time for which `shutdown` waits until the library has stopped using the files.
 const CLOSE_DEADLINE: Duration = Duration::from_secs(5);
 const CLOSE_POLL: Duration = Duration::from_millis(2);
+const CONCURRENT_ON_FULL_DISK: usize = 8;
 
 /// A replicated store. All clones share it; it stops when the last one is dropped, and cleanly with
 /// [`Store::shutdown`].
@@ -157,7 +158,11 @@ impl<M: Machine> Store<M> {
         if size > limit {
             return Err(ProposeError::TooBig { size, limit });
         }
-        self.check_room()?;
+        if let Err(full) = self.check_room()
+            && !(M::is_essential(proposal) && self.fits_reserve(size as u64))
+        {
+            return Err(full);
+        }
         let waited = self.node.config.deadline;
         let until = Instant::now() + waited;
         let overloaded =
@@ -181,6 +186,25 @@ impl<M: Machine> Store<M> {
         let outcome = codec::decode("an outcome", &answer.response.0)
             .map_err(|error| ProposeError::Unknown { waited, reason: error.to_string() })?;
         Ok((answer.log_id.index, outcome))
+    }
+
+    /// Returns whether an entry of this size can be written although disks are nearly full.
+    pub fn fits_reserve(&self, bytes: u64) -> bool {
+        let room = &self.node.context.room;
+        if room.space() != Space::Out {
+            let voters = Vec::from_iter(self.voters().iter().map(|voter| voter.number));
+            return majority_has_room(&voters, &self.node.context.out_of_room());
+        }
+        // The entries in flight must fit too, and must not cause a snapshot.
+        let status = self.status();
+        let has_slot = self.node.slots.available_permits() + CONCURRENT_ON_FULL_DISK
+            > self.node.config.proposals_in_flight;
+        let entries =
+            status.last_log.saturating_sub(status.snapshot) + CONCURRENT_ON_FULL_DISK as u64;
+        status.voters.len() == 1
+            && has_slot
+            && entries + 1 < self.node.config.limits.snapshot_after
+            && room.is_allocated(bytes * CONCURRENT_ON_FULL_DISK as u64)
     }
 
     /// Refuses proposals that a majority could not store. Followers leave the check to the leader.

@@ -97,6 +97,12 @@ pub trait Machine:
         false
     }
 
+    /// Returns whether `proposal` may use the reserve of a full disk, because it keeps existing
+    /// things running or removes them.
+    fn is_essential(_proposal: &Self::Proposal) -> bool {
+        false
+    }
+
     /// Applies the log entry at `index`.
     fn apply(&mut self, index: u64, proposal: &Self::Proposal) -> Self::Outcome;
 }
@@ -123,6 +129,10 @@ impl Machine for weft_model::State {
 
     fn is_workload(proposal: &weft_model::Proposal) -> bool {
         proposal.commands.iter().all(weft_model::Command::is_workload)
+    }
+
+    fn is_essential(proposal: &weft_model::Proposal) -> bool {
+        !proposal.commands.iter().any(weft_model::Command::adds_object)
     }
 
     fn apply(&mut self, index: u64, proposal: &weft_model::Proposal) -> weft_model::Outcome {

@@ -29,7 +29,7 @@ use crate::types::{LogId, Vote, log_id};
 const CACHE_ENTRIES: usize = 4096;
 const CACHE_BYTES: usize = 4 * 1024 * 1024;
 /// Size of a chunk file; purged entries are deleted one chunk at a time.
-const CHUNK_BYTES: usize = 16 * 1024 * 1024;
+pub(crate) const CHUNK_BYTES: usize = 16 * 1024 * 1024;
 /// Buffer size for reading a chunk at startup.
 const READ_BUFFER_BYTES: usize = 1024 * 1024;
 /// Maximum size of unsynced data; writers wait above it.
