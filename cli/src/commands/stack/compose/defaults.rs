@@ -182,20 +182,21 @@ impl Serving {
         let has_host_ports = spec.ports.iter().any(|it| it.mode() == v1::PublishMode::Host)
             || spec.networks.iter().any(|it| it.network == "host");
         if self.0.contains(&spec.name)
-            && spec.update.is_none()
             && !is_job(spec)
             && !has_host_ports
             && !mounts_of(spec).iter().any(is_own_data)
         {
-            let (order, failure_action) =
-                (v1::UpdateOrder::StartFirst.into(), v1::FailureAction::Rollback.into());
-            spec.update = Some(v1::UpdateConfig {
-                parallelism: Some(1),
-                order,
-                failure_action,
-                ..Default::default()
-            });
-            spec.max_error_ratio.get_or_insert(MAX_ERROR_RATIO);
+            let update = spec.update.get_or_insert_default();
+            update.parallelism.get_or_insert(1);
+            if update.order() == v1::UpdateOrder::Unspecified {
+                update.set_order(v1::UpdateOrder::StartFirst);
+            }
+            if update.failure_action() == v1::FailureAction::Unspecified {
+                update.set_failure_action(v1::FailureAction::Rollback);
+            }
+            if update.failure_action() == v1::FailureAction::Rollback {
+                spec.max_error_ratio.get_or_insert(MAX_ERROR_RATIO);
+            }
         }
     }
 }
