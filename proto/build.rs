@@ -30,6 +30,7 @@ const FILES: &[&str] = &[
     "weft/v1/volume_move.proto",
     "weft/v1/plugin.proto",
     "weft/v1/team.proto",
+    "weft/v1/problem.proto",
     "weft/v1/flow.proto",
 ];
 

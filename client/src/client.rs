@@ -35,8 +35,8 @@ use weft_proto::{
         network_service_client::NetworkServiceClient, node_service_client::NodeServiceClient,
         plugin_service_client::PluginServiceClient, policy_service_client::PolicyServiceClient,
         port_forward_service_client::PortForwardServiceClient,
-        route_service_client::RouteServiceClient, runtime_service_client::RuntimeServiceClient,
-        secret_service_client::SecretServiceClient,
+        problem_service_client::ProblemServiceClient, route_service_client::RouteServiceClient,
+        runtime_service_client::RuntimeServiceClient, secret_service_client::SecretServiceClient,
         service_image_service_client::ServiceImageServiceClient,
         service_service_client::ServiceServiceClient, stack_service_client::StackServiceClient,
         task_container_service_client::TaskContainerServiceClient,
@@ -171,6 +171,7 @@ stubs! {
     traces -> TraceServiceClient;
     audit -> AuditServiceClient;
     alerts -> AlertServiceClient;
+    problems -> ProblemServiceClient;
     users -> UserServiceClient;
     traffic -> TrafficServiceClient;
     flows -> FlowServiceClient;

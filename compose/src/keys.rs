@@ -48,6 +48,7 @@ const SERVICE: Shape = Object(&[
     ("x-weft-drain-timeout", Text),
     ("x-weft-max-error-ratio", Text),
     ("x-weft-max-concurrent", Integer),
+    ("x-weft-job-timeout", Text),
     ("x-weft-schedule", Text),
     ("x-weft-time-zone", Text),
     ("x-weft-named-ports", Short(short::assignments, &TEXTS)),
@@ -144,7 +145,7 @@ const ATTACHMENT: Shape = Object(&[
 ]);
 
 const ROUTE: Shape = Object(&[
-    ("name certificate redirect", Text),
+    ("name certificate redirect timeout", Text),
     ("basic-auth", Explicit(&Text)),
     ("allow", Explicit(&TEXTS)),
     ("port", Integer),

@@ -1,7 +1,7 @@
 //! Collects the daemon's facts for `weft doctor`: the host, the worker, and the cluster as seen by
 //! a member or manager.
 
-mod routes;
+mod problems;
 mod services;
 
 use std::{
@@ -51,7 +51,7 @@ pub fn facts(node: Weak<Node>) -> BoxFuture<'static, Result<Facts, Status>> {
         let host = weft_proto::task::spawn_blocking(move || gather::host(&query));
         let mut daemon = gather::daemon(node.worker());
         daemon.held_back = node.held_back();
-        daemon.broken_paths = services::broken_paths(&node);
+        problems::add(&node, &mut daemon);
         daemon.forks = services::forks(&node);
         daemon.pending.extend(node.waiting().list());
         daemon.pending.extend(absent(&node));
@@ -64,12 +64,12 @@ pub fn facts(node: Weak<Node>) -> BoxFuture<'static, Result<Facts, Status>> {
             }
             let (member, services, port) = tokio::join!(
                 member(&node, &joined),
-                services::ailing(&node),
+                services::of_worker(&node),
                 uncallable_port(&node, &joined)
             );
             daemon.firewall.uncallable = port;
-            daemon.routes = node.manager().map(|it| routes::ailing(&it.view())).unwrap_or_default();
-            (daemon.member, daemon.services) = (Some(member?), services);
+            daemon.member = Some(member?);
+            daemon.services.extend(services);
         }
         let host = host.await.map_err(|error| Status::internal(error.to_string()))?;
         Ok(Facts { host, daemon: Some(daemon) })

@@ -37,7 +37,6 @@ mod moved;
 mod node;
 mod origin;
 mod pages;
-mod problems;
 mod public;
 mod recovery;
 mod refusal;
@@ -80,6 +79,8 @@ use crate::args::DaemonArgs;
 /// Minimum time between a start and the restart for a lost task. If the task is lost every time, the
 /// user can still remove its cause.
 const RESTART_AFTER: Duration = Duration::from_secs(10);
+/// Time for an orderly stop. Everything on disk also survives a crash.
+const STOP_WITHIN: Duration = Duration::from_secs(20);
 
 /// Why the daemon could not start or continue.
 #[derive(Debug)]
@@ -153,7 +154,7 @@ async fn run_until_stopped(args: DaemonArgs) -> Result<(), Failure> {
     let metrics =
         metrics.map(|server| server.spawn(&waiting, metrics::Scraper::new(Arc::downgrade(&node))));
     let _alerts = tokio_util::task::AbortOnDropHandle::new(weft_proto::task::spawn(
-        weft_proto::vital::endless("alerts", problems::alert(Arc::downgrade(&node))),
+        weft_proto::vital::endless("alerts", weft_manager::alerts::run(Arc::clone(node.slot()))),
     ));
     let web = web.map(|server| {
         let client = Client::local(&node.settings().socket());
@@ -174,10 +175,15 @@ async fn run_until_stopped(args: DaemonArgs) -> Result<(), Failure> {
         (task, ()) = lost => Ended::Fatal(format!("a task has ended: {task}")),
     };
     drop((metrics, web, docker));
-    if matches!(reason, Ended::Told) {
-        node.announce_stop().await;
+    let stopping = async {
+        if matches!(reason, Ended::Told) {
+            node.announce_stop().await;
+        }
+        node.shutdown().await;
+    };
+    if tokio::time::timeout(STOP_WITHIN, stopping).await.is_err() {
+        tracing::warn!("stopping without the tasks that have not ended within {STOP_WITHIN:?}");
     }
-    node.shutdown().await;
     match reason {
         Ended::Told => Ok(()),
         Ended::Failed(why) => {

@@ -54,7 +54,7 @@ async fn collect(node: &Node) -> Vec<Family> {
     if let Some(manager) = node.manager() {
         all.extend(cluster::families(&manager));
         if manager.is_leader() {
-            all.extend(crate::problems::read(node).await.into_iter().flat_map(cluster::problems));
+            all.extend(cluster::problems(&manager));
         }
     }
     all

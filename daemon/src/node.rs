@@ -1,5 +1,6 @@
 //! The running node: always a worker, optionally a manager, with or without a cluster.
 
+mod health;
 mod start;
 mod timings;
 
@@ -235,6 +236,7 @@ impl Node {
                 .collect(),
             second_address: crate::addresses::of_other_family(local),
             disk_full: is_full(&self.settings.state_dir) || is_full(&self.worker.volumes().disk()),
+            health: self.health(),
             stopped: false,
             was_open: closure.was_open,
             broken_paths: self.worker.dataplane_status().borrow().steering.reports.clone(),

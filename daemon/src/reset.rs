@@ -32,13 +32,16 @@ const SYSTEMD: &str = "/run/systemd/system";
 const END_WITHIN: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(20);
 /// Files of the daemon in directories that may contain other files.
-const IN_STATE_DIR: [&str; 30] = [
+const IN_STATE_DIR: [&str; 33] = [
     "assignments",
     "assignments.changes",
     "assignments.changes.new",
     "assignments.new",
     "audit.json",
     "audit.json.1",
+    "backups.json",
+    "backups.json.new",
+    "space-test",
     "flows.json",
     "flows.json.new",
     "attachments",

@@ -28,6 +28,7 @@ mod pages;
 mod plan;
 mod policies;
 pub mod probe;
+pub mod problems;
 mod raft;
 pub mod root;
 mod route_certificates;
@@ -62,9 +63,9 @@ use weft_proto::v1::{
     alert_service_server::AlertServiceServer, dispatcher_service_server::DispatcherServiceServer,
     flow_service_server::FlowServiceServer, join_service_server::JoinServiceServer,
     network_service_server::NetworkServiceServer, node_service_server::NodeServiceServer,
-    policy_service_server::PolicyServiceServer, raft_service_server::RaftServiceServer,
-    secret_service_server::SecretServiceServer, service_service_server::ServiceServiceServer,
-    stack_service_server::StackServiceServer,
+    policy_service_server::PolicyServiceServer, problem_service_server::ProblemServiceServer,
+    raft_service_server::RaftServiceServer, secret_service_server::SecretServiceServer,
+    service_service_server::ServiceServiceServer, stack_service_server::StackServiceServer,
     task_container_service_server::TaskContainerServiceServer,
     task_service_server::TaskServiceServer, user_service_server::UserServiceServer,
     watch_service_server::WatchServiceServer,
@@ -92,6 +93,7 @@ pub fn add_services(routes: Routes, slot: ManagerSlot) -> Routes {
         .add_service(NetworkServiceServer::new(api.clone()))
         .add_service(PolicyServiceServer::new(api.clone()))
         .add_service(AlertServiceServer::new(api.clone()))
+        .add_service(ProblemServiceServer::new(api.clone()))
         .add_service(UserServiceServer::new(api.clone()))
         .add_service(FlowServiceServer::new(api.clone()))
         .add_service(DeviceServiceServer::new(api.clone()))

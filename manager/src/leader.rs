@@ -4,12 +4,14 @@
 mod certificates;
 mod clock;
 mod control;
+mod decisions;
 mod drain;
 mod faults;
 mod heartbeat;
 mod keys;
 mod members;
 mod plugins;
+mod sites;
 mod trials;
 
 use std::{sync::Arc, time::Duration};
@@ -55,7 +57,10 @@ async fn lead(core: &Arc<Core>, term: u64) {
         flush_proposals(core).await;
     }
     core.in_flight.caught_up(term);
+    core.health.reset().await;
     let mut scope = JoinSet::new();
+    scope.spawn(decisions::run(Arc::clone(core)).boxed());
+    scope.spawn(sites::run(Arc::clone(core)).boxed());
     scope.spawn(certificates::run(Arc::clone(core)).boxed());
     scope.spawn(clock::run(Arc::clone(core)).boxed());
     scope.spawn(control::run(Arc::clone(core)).boxed());

@@ -10,10 +10,13 @@ mod claims;
 mod concurrent;
 mod decide;
 pub(crate) mod edges;
+mod health;
 mod named;
 mod plugins;
 mod raft_line;
+pub(crate) mod requests;
 mod restrictions;
+mod sites;
 mod status;
 mod term;
 mod transport;
@@ -59,6 +62,7 @@ pub(crate) struct Core {
     pub(crate) history: History,
     pub(crate) audit: Option<Arc<crate::audit::AuditLog>>,
     pub(crate) faults: FaultBoard,
+    pub(crate) health: health::Health,
     /// Changes when a caller may have lost a permission.
     pub(crate) restrictions: tokio::sync::watch::Sender<()>,
     pub(crate) channels: Channels,
@@ -78,6 +82,7 @@ impl Core {
             history: History::new(store.view()),
             audit: config.audit,
             faults: FaultBoard::default(),
+            health: Default::default(),
             restrictions: Default::default(),
             store,
             node: config.node,

@@ -49,6 +49,7 @@ pub fn description(number: u8) -> NodeDescription {
         closed: false,
         no_vxlan: false,
         disk_full: false,
+        health: Default::default(),
         asks_for_0_2: None,
         compatibility: None,
         host_addresses: Default::default(),

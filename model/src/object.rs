@@ -9,6 +9,7 @@ mod fit;
 mod host;
 mod network;
 mod node;
+mod node_health;
 mod plugin;
 mod runs;
 mod service;
@@ -28,6 +29,7 @@ pub use node::{
     BrokenPath, Node, NodeAddresses, NodeDescription, NodeState, PUBLIC_ADDRESSES, RemovedNode,
     closed_recheck,
 };
+pub use node_health::{NodeHealth, Shortage};
 pub use plugin::{Allocation, DriverState, NodePlugin, PluginPool, PluginResource, Release};
 pub use runs::{JobResult, JobRun, JobRuns, SkipReason};
 pub use service::{Cause, Drain, Service, Slot, Task, TaskStatus, UpdateState, UpdateStatus};

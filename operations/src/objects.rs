@@ -13,10 +13,9 @@ pub struct Objects {
     pub nodes: Vec<v1::Node>,
     pub services: Vec<v1::Service>,
     pub networks: Vec<v1::Network>,
-    pub forks: Vec<v1::VolumeFork>,
     pub tasks: Vec<v1::Task>,
     pub faults: Vec<v1::Fault>,
-    pub alerts: Vec<v1::Alert>,
+    pub problems: Vec<v1::Problem>,
     /// Positions of tasks by the IDs of their node, service and networks, which are all unique.
     positions: BTreeMap<String, Vec<usize>>,
 }
@@ -26,17 +25,15 @@ impl Objects {
         let services = client.services().list(v1::ListServicesRequest::default()).await?;
         let nodes = client.nodes().list(v1::ListNodesRequest::default()).await?;
         let networks = client.networks().list(v1::ListNetworksRequest::default()).await?;
-        let bindings = client.bindings().list(v1::ListBindingsRequest {}).await;
         let tasks = client.tasks().list(v1::ListTasksRequest::default()).await?;
         let faults = client.faults().list(v1::ListFaultsRequest::default()).await;
         let mut all = Self {
             nodes: nodes.into_inner().nodes,
             services: services.into_inner().services,
             networks: networks.into_inner().networks,
-            forks: or_none(bindings)?.forks,
             tasks: tasks.into_inner().tasks,
             faults: or_none(faults)?.faults,
-            alerts: or_none(client.alerts().list(v1::ListAlertsRequest {}).await)?.alerts,
+            problems: crate::problems::list(client, Vec::new()).await?,
             positions: BTreeMap::new(),
         };
         all.nodes.sort_by(|a, b| a.hostname.cmp(&b.hostname));
@@ -49,7 +46,26 @@ impl Objects {
                 all.positions.entry(id.clone()).or_default().push(position);
             }
         }
+        if all.problems.iter().any(|problem| problem.cause == crate::problems::NO_JUDGE) {
+            all.judge_for_old_leader();
+        }
         Ok(all)
+    }
+
+    fn judge_for_old_leader(&mut self) {
+        for service in &self.services {
+            let found = weft_manager_health::service::judge(
+                service,
+                &self.tasks_of(&service.id),
+                jiff::Timestamp::now(),
+            );
+            self.problems.extend(found.into_iter().map(weft_manager_health::Problem::into_wire));
+        }
+    }
+
+    /// Returns the problems and notes that concern the node or service with this ID.
+    pub fn problems_of<'a>(&'a self, id: &'a String) -> impl Iterator<Item = &'a v1::Problem> {
+        self.problems.iter().filter(|problem| problem.object_ids.contains(id))
     }
 
     /// Returns the tasks of the node, service or network with this ID.

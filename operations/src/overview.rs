@@ -5,15 +5,16 @@ mod traffic;
 
 use std::{collections::BTreeSet, time::Duration};
 
-use jiff::Timestamp;
 use serde::Serialize;
 use tonic::Status;
-use weft_proto::{convert::fault, v1};
+use weft_proto::{
+    convert::fault,
+    v1::{self, Severity},
+};
 
 use crate::{
-    condition::{self, Severity},
-    objects::{Objects, is_running, or_none},
-    routes,
+    objects::{Objects, is_running},
+    problems::is_present,
 };
 use traffic::{Meter, Traffic};
 use weft_client::Client;
@@ -31,33 +32,56 @@ pub struct Overview {
     pub faults: Vec<String>,
     /// Problems of routes.
     pub routes: Vec<Problem>,
-    pub paths: Vec<crate::paths::Broken>,
-    /// The one list for `top`, the page, the metrics and the alerts.
+    pub paths: Vec<BrokenPath>,
+    /// The leader's problems that need action, and the rest of its list.
     pub problems: Vec<Trouble>,
+    pub notes: Vec<Trouble>,
 }
 
 #[derive(Clone, Debug, Serialize)]
 pub struct Trouble {
-    /// `node`, `service`, `hazard`, `route`, `path`, `alert` or `rollback`.
-    pub kind: &'static str,
+    pub kind: String,
     pub name: String,
+    pub cause: String,
+    pub severity: &'static str,
+    /// `problem`, `unknown` or `note`.
+    #[serde(skip)]
+    pub label: &'static str,
     #[serde(flatten)]
     pub problem: Problem,
 }
 
-impl Trouble {
-    /// The service is healthy again, but whoever has started the release may not know of its end.
-    pub fn is_rollback(&self) -> bool {
-        self.kind == "rollback"
+#[derive(Debug, Serialize)]
+pub struct BrokenPath {
+    /// IDs of both ends.
+    pub nodes: Vec<String>,
+    #[serde(flatten)]
+    pub problem: Problem,
+    /// Whether all traffic passes by a detour.
+    pub has_detour: bool,
+}
+
+impl From<&v1::Problem> for Trouble {
+    fn from(problem: &v1::Problem) -> Self {
+        Self {
+            kind: problem.kind.clone(),
+            name: problem.name.clone(),
+            cause: problem.cause.clone(),
+            severity: weft_manager_health::news::word(problem.severity()),
+            label: match problem.severity() {
+                _ if is_present(problem) => "problem",
+                Severity::Unknown => "unknown",
+                _ => "note",
+            },
+            problem: problem.into(),
+        }
     }
 }
 
-/// Returns the problems of the cluster, without measuring its traffic.
-pub async fn problems(client: &Client) -> Result<Vec<Trouble>, Status> {
-    let all = Objects::read(client).await?;
-    let routes =
-        client.routes().list(v1::ListRoutesRequest { stats: true }).await?.into_inner().routes;
-    Ok(Sampler::default().sum_up(&all, &routes).problems)
+impl From<&v1::Problem> for Problem {
+    fn from(problem: &v1::Problem) -> Self {
+        Self { text: problem.text.clone(), hint: problem.hint.clone() }
+    }
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -111,94 +135,36 @@ impl Sampler {
     pub async fn sample(&mut self, client: &Client) -> Result<Overview, Status> {
         let all = Objects::read(client).await?;
         let ready = all.nodes.iter().filter(|node| node.state() == v1::NodeState::Ready);
-        let silent = self.0.read(client, ready.map(|node| node.id.clone()).collect()).await;
-        let routes =
-            or_none(client.routes().list(v1::ListRoutesRequest { stats: true }).await)?.routes;
-        let mut overview = self.sum_up(&all, &routes);
-        // Managers that cannot write still answer, with the last state that they have recorded.
-        for node in overview.nodes.iter_mut().filter(|node| silent.contains(&node.id)) {
-            let text = format!("node {} is recorded as ready, but does not answer", node.name);
-            if node.problem.is_none() {
-                let problem =
-                    node.problem.insert(Problem { text, hint: "weft doctor".to_owned() }).clone();
-                overview.problems.push(Trouble { kind: "node", name: node.name.clone(), problem });
-            }
-        }
-        Ok(overview)
+        self.0.read(client, ready.map(|node| node.id.clone()).collect()).await;
+        Ok(self.sum_up(&all))
     }
 
     /// Returns the summaries in the order of the objects.
-    pub fn sum_up(&self, all: &Objects, routes: &[v1::Route]) -> Overview {
-        let ailing = routes.iter().filter_map(|it| {
-            Some((&it.spec.as_ref()?.name, routes::condition(it, Timestamp::now())?))
-        });
-        let ailing = Vec::from_iter(
-            ailing.map(|(name, it)| (name, Problem { text: it.text, hint: it.hint })),
-        );
-        let mut overview = Overview {
-            nodes: all.nodes.iter().map(|it| self.node(it, all)).collect(),
-            services: all
-                .services
-                .iter()
-                .map(|it| self.service(it, &all.tasks_of(&it.id)))
-                .collect(),
-            networks: all.networks.iter().map(|it| network(it, all.running(&it.id))).collect(),
-            paths: crate::paths::broken(&all.nodes),
+    pub fn sum_up(&self, all: &Objects) -> Overview {
+        let of_kind = |kind| all.problems.iter().filter(move |problem| problem.kind == kind);
+        let path = |problem: &v1::Problem| BrokenPath {
+            nodes: problem.object_ids.clone(),
+            problem: problem.into(),
+            has_detour: !is_present(problem),
+        };
+        let (problems, notes): (Vec<_>, Vec<_>) =
+            all.problems.iter().partition(|problem| problem.severity() >= Severity::Warning);
+        Overview {
+            nodes: all.nodes.iter().map(|node| self.node(node, all)).collect(),
+            services: all.services.iter().map(|service| self.service(service, all)).collect(),
+            networks: all.networks.iter().map(|own| network(own, all.running(&own.id))).collect(),
+            paths: of_kind("path").map(path).collect(),
             faults: all.faults.iter().filter_map(fault_line).collect(),
-            routes: ailing.iter().map(|(_, it)| it.clone()).collect(),
-            problems: Vec::new(),
-        };
-        let mut add = |kind, name: &str, problem: Option<Problem>| {
-            overview.problems.extend(problem.map(|problem| Trouble {
-                kind,
-                name: name.to_owned(),
-                problem,
-            }))
-        };
-        overview.nodes.iter().for_each(|it| add("node", &it.name, it.problem.clone()));
-        for (it, service) in overview.services.iter().zip(&all.services) {
-            add("service", &it.name, it.problem.clone());
-            for hazard in &service.hazards {
-                add(
-                    "hazard",
-                    &it.name,
-                    Some(Problem { text: hazard.reason.clone(), hint: hazard.hint.clone() }),
-                );
-            }
-            let text = condition::recent_rollback(service, Timestamp::now())
-                .map(|status| format!("service {}: {}", it.name, condition::update_text(status)));
-            add(
-                "rollback",
-                &it.name,
-                text.map(|text| Problem { text, hint: format!("weft service ps {}", it.name) }),
-            );
+            routes: of_kind("route")
+                .filter(|problem| is_present(problem))
+                .map(Problem::from)
+                .collect(),
+            problems: problems.into_iter().map(Trouble::from).collect(),
+            notes: notes.into_iter().map(Trouble::from).collect(),
         }
-        ailing.into_iter().for_each(|(name, it)| add("route", name, Some(it)));
-        for path in overview.paths.iter().filter(|it| !it.has_detour) {
-            let ends = Vec::from_iter(
-                all.nodes.iter().filter(|it| path.nodes.contains(&it.id)).map(|it| &*it.hostname),
-            );
-            add(
-                "path",
-                &ends.join(","),
-                Some(Problem { text: path.text.clone(), hint: path.hint.clone() }),
-            );
-        }
-        for v1::Alert { name, error, .. } in all.alerts.iter().filter(|it| !it.error.is_empty()) {
-            add(
-                "alert",
-                name,
-                Some(Problem {
-                    text: format!("alert {name} is not delivered: {error}"),
-                    hint: format!("weft alert test {name}"),
-                }),
-            );
-        }
-        overview
     }
 
     fn node(&self, node: &v1::Node, all: &Objects) -> Node {
-        let fork = all.forks.iter().find(|it| it.node_id == node.id).cloned();
         let spec = node.spec.clone().unwrap_or_default();
         let leads = node.manager.as_ref().is_some_and(|manager| manager.leader);
         Node {
@@ -209,24 +175,23 @@ impl Sampler {
             availability: docker::node::availability(spec.availability()),
             tasks: all.running(&node.id),
             traffic: self.0.of_node(&node.id),
-            problem: node_problem(node)
-                .or(fork.map(|it| Problem { text: it.message, hint: it.hint })),
+            problem: all
+                .problems_of(&node.id)
+                .find(|problem| problem.kind == "node" && is_present(problem))
+                .map(Problem::from),
         }
     }
 
-    fn service(&self, service: &v1::Service, tasks: &[&v1::Task]) -> Service {
+    fn service(&self, service: &v1::Service, all: &Objects) -> Service {
+        let tasks = &all.tasks_of(&service.id);
         let spec = service.spec.clone().unwrap_or_default();
         let attached = tasks.iter().flat_map(|it| &it.attachments).map(|it| &it.network_id);
-        let (mut problem, mut note) = (None, None);
-        if let Some(found) = condition::of(service, tasks, Timestamp::now()) {
-            let text = format!("service {}: {}", spec.name, found.text);
-            match found.severity {
-                Severity::Note => note = Some(text),
-                Severity::Short | Severity::Fault => {
-                    problem = Some(Problem { text, hint: found.hint })
-                }
-            }
-        }
+        let problem =
+            all.problems_of(&service.id).find(|problem| is_present(problem)).map(Problem::from);
+        let note = all
+            .problems_of(&service.id)
+            .find(|problem| !is_present(problem))
+            .map(|note| note.text.clone());
         Service {
             id: service.id.clone(),
             mode: docker::service::mode(&spec),
@@ -259,28 +224,4 @@ pub fn full_disk(node: &v1::Node) -> Option<Problem> {
         text: format!("the disk of node {} is full", node.hostname),
         hint: format!("weft --node {} system df", node.hostname),
     })
-}
-
-fn node_problem(node: &v1::Node) -> Option<Problem> {
-    let name = &node.hostname;
-    let votes =
-        |it: &v1::ManagerStatus| it.voter && it.reachability() == v1::Reachability::Reachable;
-    let mut text = if node.state() != v1::NodeState::Ready {
-        let since = node.state_since.as_ref().and_then(time::timestamp);
-        let span = since.map(|since| time::human(Timestamp::now().duration_since(since).as_secs()));
-        let span = span.map(|span| format!(" for {}", span.to_lowercase())).unwrap_or_default();
-        format!("node {name} is {}{span}: {}", docker::node::state(node.state()), node.message)
-    } else if !node.manager.as_ref().is_none_or(votes) {
-        format!("manager {name} does not vote")
-    } else if node.disk_full {
-        return full_disk(node);
-    } else if !node.unenforced.is_empty() {
-        format!("node {name} is behind")
-    } else {
-        return None;
-    };
-    if !node.unenforced.is_empty() {
-        text += &format!("; {}", node.unenforced);
-    }
-    Some(Problem { text, hint: format!("on {name}: weft doctor") })
 }

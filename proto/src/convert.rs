@@ -18,6 +18,7 @@ pub mod level;
 pub mod mask;
 pub mod network;
 pub mod node;
+mod node_health;
 pub mod pin;
 pub mod port;
 pub mod reason;

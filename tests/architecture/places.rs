@@ -29,6 +29,7 @@ const PURE: &[&str] = &[
     "ipam/src/",
     "model/src/",
     "manager/controller/src/",
+    "manager/health/src/",
     "overlay/src/plan/",
     // The planner's rules for each kind. Observations only use the socket that they are given.
     "overlay/src/kernel/state/",

@@ -58,7 +58,7 @@ async fn fill(page: &mut Draft<'_>) -> Option<()> {
         ("nodes", "") => nodes::table(page, nodes::all(cluster).collect()).await,
         ("nodes", name) => nodes::page(page, name).await?,
         ("flows", stack) => flows::page(page, stack).await,
-        ("audit", "") => record::audit(page).await,
+        ("audit", _) => record::audit(page).await,
         ("links", "") => links::page(page).await,
         ("networks", "") => networks::table(page, cluster.overview.networks.iter().collect()),
         ("networks", name) => networks::page(page, name).await?,

@@ -158,11 +158,5 @@ async fn read(client: &Client) -> Result<Snapshot, Status> {
     let (at, all) = (Timestamp::now(), Objects::read(client).await?);
     let routes = or_none(client.routes().list(v1::ListRoutesRequest { stats: true }).await)?;
     let bindings = or_none(client.bindings().list(v1::ListBindingsRequest {}).await)?.bindings;
-    Ok(Snapshot {
-        at,
-        overview: Sampler::default().sum_up(&all, &routes.routes),
-        all,
-        routes,
-        bindings,
-    })
+    Ok(Snapshot { at, overview: Sampler::default().sum_up(&all), all, routes, bindings })
 }

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use serde::Serialize;
-use weft_operations::overview::Problem;
+use weft_operations::overview::{Problem, Trouble};
 
 use crate::address::Address;
 
@@ -107,6 +107,26 @@ impl Cell {
 impl Finding {
     pub fn problem(problem: &Problem, kind: &str, name: &str) -> Self {
         Self { what: text(&problem.text).to(kind, name).bad_if(true), hint: problem.hint.clone() }
+    }
+
+    pub fn of(problem: &weft_proto::v1::Problem) -> Self {
+        let (kind, name) = match problem.kind.as_str() {
+            "node" => ("nodes", problem.object_ids.first().map_or("", String::as_str)),
+            "service" | "hazard" | "rollback" => ("services", problem.name.as_str()),
+            "route" => ("routes", ""),
+            "path" => ("links", ""),
+            _ => ("", ""),
+        };
+        let Trouble { label, problem, .. } = problem.into();
+        match label {
+            "note" => Self::note(&problem.text, kind, name),
+            "unknown" => Self::problem(
+                &Problem { text: format!("unknown: {}", problem.text), ..problem },
+                kind,
+                name,
+            ),
+            _ => Self::problem(&problem, kind, name),
+        }
     }
 
     pub fn note(note: &str, kind: &str, name: &str) -> Self {

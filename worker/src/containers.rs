@@ -5,4 +5,5 @@ pub mod clients;
 pub mod context;
 pub(crate) mod driver;
 pub mod health;
+pub(crate) mod host_paths;
 pub mod writers;

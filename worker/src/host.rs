@@ -1,8 +1,10 @@
 //! The host as the worker finds it: its [`facts`], DNS servers ([`resolv_conf`]), files in /etc
 //! and network namespaces ([`netns`]), and the [`memory`] of this process.
 
+pub mod backups;
 pub(crate) mod etc_files;
 pub mod facts;
 pub mod name_service;
 pub mod netns;
 pub mod resolv_conf;
+pub mod resources;

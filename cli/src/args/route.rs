@@ -1,5 +1,7 @@
 //! `weft route ...`
 
+use std::time::Duration;
+
 use clap::{Args, Subcommand};
 use weft_docker_types::values::{self, Since, Tail};
 
@@ -50,6 +52,9 @@ pub struct RouteCreateArgs {
     /// Secret with lines of USER:PASSWORD, one of which clients must send
     #[arg(long, value_name = "SECRET", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub basic_auth: Option<String>,
+    /// Answer 504 if a task has not begun its response after this time [default: no limit]
+    #[arg(long, value_name = "DURATION", value_parser = values::duration, conflicts_with = "redirect")]
+    pub timeout: Option<Duration>,
     /// Replace the route if it exists
     #[arg(long)]
     pub replace: bool,
@@ -75,7 +80,7 @@ pub struct RouteLogsArgs {
     /// Show requests since a timestamp, or a duration such as 10m
     #[arg(long, value_name = "TIME", value_parser = values::since)]
     pub since: Option<Since>,
-    /// Show only answers with 5xx
+    /// Show only answers with 5xx, and requests that were given up (499)
     #[arg(long)]
     pub errors: bool,
     /// Format output as json or with a Go template

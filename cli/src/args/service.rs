@@ -71,6 +71,9 @@ pub struct Settings {
     /// Maximum number of tasks of a replicated job that run at once (0: all)
     #[arg(long, value_name = "N", value_parser = values::replicas)]
     pub max_concurrent: Option<u32>,
+    /// Stop a task of a job after this time, as a failure (0: no limit)
+    #[arg(long, value_name = "DURATION", value_parser = values::duration)]
+    pub job_timeout: Option<Duration>,
     /// Run a job at these times, such as '0 3 * * *' or @daily; none removes the schedule
     #[arg(long, value_name = "CRON")]
     pub schedule: Option<String>,

@@ -339,7 +339,13 @@ impl Waiter<'_> {
                 super::notices::warn_once(&format!("{}; {}", hazard.reason, hazard.hint), context)?;
             }
         }
-        if enforced.is_ok() && failed.is_empty() && !converged.iter().any(is_paused) {
+        let trackers = Vec::from_iter(converged.iter().map(|followed| &followed.tracker));
+        let outage = release::outage(self.client, &trackers, context).await?;
+        if enforced.is_ok()
+            && outage.is_none()
+            && failed.is_empty()
+            && !converged.iter().any(is_paused)
+        {
             let text = match &converged[..] {
                 [only] if only.tracker.is_job() => "job complete".to_owned(),
                 [_] => "verify: Service converged".to_owned(),
@@ -358,15 +364,13 @@ impl Waiter<'_> {
                 writeln!(context.err, "warning: {}", one_line(&format!("{about}{warning}")))?;
             }
         }
-        release::warn_of_errors(self.client, converged.iter().map(|it| &it.tracker), context)
-            .await?;
         release::explain_failure(
             self.client,
             &Vec::from_iter(self.services.iter().map(|it| (&it.tracker, it.has_failed()))),
             context,
         )
         .await?;
-        let mut last = enforced.err();
+        let mut last = enforced.err().or(outage);
         for followed in failed {
             let Verdict::Failed { why, hint } = followed.view.verdict.clone() else { continue };
             let what = what("service", followed.tracker.target().name());

@@ -41,17 +41,18 @@ fn fit(text: &str, columns: usize, rows: usize) -> String {
 }
 
 fn render(
-    Overview { nodes, services, networks, faults, routes: _, paths, problems }: &Overview,
+    Overview { nodes, services, networks, faults, problems, notes, .. }: &Overview,
 ) -> String {
-    let problems = Vec::from_iter(
-        problems
-            .iter()
-            .filter(|it| !it.is_rollback())
-            .map(|it| format!("problem: {}\n", one_line(&it.problem.text))),
-    );
-    let notes = faults.iter().chain(services.iter().filter_map(|it| it.note.as_ref()));
-    let notes = notes.chain(paths.iter().filter(|it| it.has_detour).map(|it| &it.text));
-    let notes: String = notes.map(|note| format!("note: {}\n", one_line(note))).collect();
+    let lines = |label: &str| {
+        let selected = problems.iter().chain(notes).filter(|trouble| trouble.label == label);
+        String::from_iter(
+            selected.map(|trouble| format!("{label}: {}\n", one_line(&trouble.problem.text))),
+        )
+    };
+    let problems = lines("problem") + &lines("unknown");
+    let notes =
+        String::from_iter(faults.iter().map(|fault| format!("note: {}\n", one_line(fault))))
+            + &lines("note");
     let nodes = nodes.iter().map(|it| {
         row(&[
             &it.name,
@@ -72,7 +73,7 @@ fn render(
         if problems.is_empty() {
             format!("All nodes and services are healthy.\n{notes}")
         } else {
-            problems.concat() + &notes
+            problems + &notes
         },
         table(&["NODE", "ROLE", "STATUS", "AVAILABILITY", "TASKS", "IN", "OUT"], nodes),
         table(&["SERVICE", "MODE", "REPLICAS", "IN", "OUT"], services),

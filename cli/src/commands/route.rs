@@ -67,6 +67,7 @@ async fn create(client: &Client, args: RouteCreateArgs, context: &mut Context<'_
         redirect,
         allow,
         basic_auth,
+        timeout,
         replace,
         detach,
         name,
@@ -79,7 +80,9 @@ async fn create(client: &Client, args: RouteCreateArgs, context: &mut Context<'_
         None => target_of(client, &redirect).await?,
     };
     let before = service::get(client, "route create", &service).await?;
-    let spec = v1::RouteSpec { name, port, certificate, no_tls, redirect, allow, basic_auth };
+    let timeout = timeout.map(weft_proto::convert::value::duration);
+    let spec =
+        v1::RouteSpec { name, port, certificate, no_tls, redirect, allow, basic_auth, timeout };
     super::leader::check_understands(client, "route create", "RouteSpec", &spec).await?;
     let request = v1::CreateRouteRequest {
         spec: Some(spec),
@@ -202,6 +205,7 @@ fn to_json(route: v1::Route) -> Value {
         "Redirect": spec.redirect,
         "Allow": spec.allow,
         "BasicAuth": spec.basic_auth,
+        "Timeout": weft_docker_types::protobuf::nanos(spec.timeout.as_ref()),
         "Certificate": certificate,
     })
 }

@@ -10,8 +10,8 @@ use weft_docker_types::{
     text::{escape::one_line, time},
     values::Tail,
 };
-use weft_operations::routes::figures;
-use weft_proto::v1;
+use weft_operations::routes::{figures, unanswered};
+use weft_proto::{convert::route::ABANDONED, v1};
 
 use super::{Context, notices::print_notices, style};
 use crate::{
@@ -28,6 +28,8 @@ const STATS: Columns = Columns {
         ("Errors", "5XX"),
         ("P50", "P50"),
         ("P99", "P99"),
+        ("Abandoned", "GIVEN UP"),
+        ("Waiting", "WAITING"),
     ],
     more: &[],
     id: "Name",
@@ -55,7 +57,8 @@ pub(super) async fn stats(client: &Client, args: &ListArgs, context: &mut Contex
     let rows = answer.routes.iter().filter_map(|route| {
         let name = route.spec.as_ref()?.name.clone();
         let is_wanted = filters.prefix_of("name", &name) && filters.word("service", &route.service);
-        is_wanted.then(|| row(STATS, [name].into_iter().chain(figures(route))))
+        is_wanted
+            .then(|| row(STATS, [name].into_iter().chain(figures(route)).chain(unanswered(route))))
     });
     list::print(STATS, &Vec::from_iter(rows), style(args), context.out)?;
     print_notices(&answer.notices, context)
@@ -76,7 +79,7 @@ pub(super) async fn logs(
     };
     let mut request = v1::RouteLogsRequest {
         routes: args.routes,
-        min_status: if args.errors { 500 } else { 0 },
+        min_status: if args.errors { ABANDONED } else { 0 },
         since: args.since.map(|since| timestamp(since.at((context.now)()))),
         ..Default::default()
     };

@@ -98,7 +98,7 @@ async fn create(client: &Client, args: &ServiceCreateArgs, context: &mut Context
     if spec.max_error_ratio.is_some() || spec.rules.is_some() {
         leader::check_release(client, &what, "0.4.0").await?;
     }
-    if spec.readiness == Some(true) {
+    if spec.readiness == Some(true) || spec.job_timeout.is_some() {
         leader::check_release(client, &what, "0.5.0").await?;
     }
     let is_scheduled = spec.schedule.is_some();
@@ -368,7 +368,11 @@ async fn change(
         {
             leader::check_release(client, command, "0.4.0").await?;
         }
-        if request.spec.iter().any(|spec| spec.readiness == Some(true)) {
+        if request
+            .spec
+            .iter()
+            .any(|spec| spec.readiness == Some(true) || spec.job_timeout.is_some())
+        {
             leader::check_release(client, command, "0.5.0").await?;
         }
         let result = retry!(client, services.update(request)).await;

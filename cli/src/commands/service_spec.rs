@@ -61,6 +61,7 @@ pub fn create(args: &ServiceCreateArgs, name: &str) -> Result<v1::ServiceSpec> {
         drain_timeout: None,
         prefer_near: String::new(),
         max_error_ratio: None,
+        job_timeout: None,
         readiness: None,
         in_project: false,
         rules: None,
@@ -165,6 +166,9 @@ pub fn scale(spec: &mut v1::ServiceSpec, replicas: u32) -> Result {
 fn settings(spec: &mut v1::ServiceSpec, given: &Settings) -> Result {
     if let Some(replicas) = given.replicas {
         scale(spec, replicas)?;
+    }
+    if let Some(timeout) = given.job_timeout {
+        spec.job_timeout = Some(duration(timeout));
     }
     if let Some(most) = given.max_concurrent {
         match spec.mode.as_mut().and_then(|mode| mode.mode.as_mut()) {

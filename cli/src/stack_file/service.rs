@@ -71,6 +71,7 @@ impl Converter<'_> {
             "x-weft-drain-timeout" => spec.drain_timeout = Some(node.parse(duration)?),
             "x-weft-max-error-ratio" => spec.max_error_ratio = Some(node.parse(super::number)?),
             "x-weft-readiness" => spec.readiness = Some(node.is_true()),
+            "x-weft-job-timeout" => spec.job_timeout = Some(node.parse(duration)?),
             "x-weft-max-concurrent" => deploy::max_concurrent(spec, node)?,
             "x-weft-schedule" => spec.schedule.get_or_insert_default().cron = node.text().into(),
             // It may come before the schedule.
@@ -173,6 +174,7 @@ impl Converter<'_> {
             },
             certificate: secret("certificate"),
             basic_auth: secret("basic-auth"),
+            timeout: node.parse_key("timeout", duration)?,
             redirect: node.text_of("redirect").to_owned(),
             allow: node.get("allow").map(Node::texts).unwrap_or_default(),
             no_tls: node.get("tls").is_some_and(|tls| !tls.is_true()),

@@ -2,7 +2,6 @@
 
 use jiff::Timestamp;
 use weft_docker_types::json::task::runs;
-use weft_operations::condition::{self, Severity};
 use weft_proto::v1::*;
 
 use crate::{
@@ -25,8 +24,10 @@ fn judge(update: &str, tasks: &[Task], seconds: i64) -> Option<(Severity, String
         ..service(1)
     };
     let now = Timestamp::from_second(NOW + seconds).unwrap();
-    let found = condition::of(&service, &Vec::from_iter(tasks), now)?;
-    Some((found.severity, found.text, found.hint))
+    let found = weft_manager_health::service::judge(&service, &Vec::from_iter(tasks), now)
+        .into_iter()
+        .next()?;
+    Some((found.severity, found.text.replace("service web: ", ""), found.hint))
 }
 
 /// The task `t0`, which ran for 5 s and ended at `NOW`.
@@ -42,7 +43,7 @@ fn running() -> Task {
 fn failing_update_is_a_fault_although_the_old_task_serves() {
     let old = Task { spec_version: 0, ..running() };
     let (severity, text, hint) = judge("updating", &[old.clone(), crashed(5)], 900).unwrap();
-    assert_eq!(severity, Severity::Fault);
+    assert_eq!(severity, Severity::Warning);
     assert_eq!(
         (&*text, &*hint),
         ("update in progress, web.1 failed 6 times: boom", "weft logs t0")
@@ -68,8 +69,8 @@ fn failures_of_former_specs_and_slots_do_not_count() {
 }
 
 #[test]
-fn rollback_is_a_note_for_a_while() {
+fn automatic_rollback_is_reported_for_a_while() {
     let (severity, text, _) = judge("rollback_completed", &[running()], 60).unwrap();
-    assert_eq!((severity, &*text), (Severity::Note, "rolled back: web.1 failed: boom"));
+    assert_eq!((severity, &*text), (Severity::Warning, "rolled back: web.1 failed: boom"));
     assert_eq!(judge("rollback_completed", &[running()], 3600), None);
 }

@@ -3,59 +3,25 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::join_all;
-use jiff::Timestamp;
 use tonic::Code;
 use weft_docker_types::json::task::runs;
-use weft_model::{State, Task};
-use weft_operations::condition::{self, Severity};
-use weft_proto::{
-    convert::{service::service, task::task},
-    v1::{self, task_service_client::TaskServiceClient},
-};
+use weft_model::Task;
+use weft_proto::v1::{self, task_service_client::TaskServiceClient};
 use weft_worker::diagnostics::doctor::{facts::AilingService, gather};
 
 use super::CALL;
 use crate::node::Node;
-
-pub(super) async fn ailing(node: &Node) -> Vec<AilingService> {
-    match node.manager() {
-        Some(manager) => of_cluster(&manager.view()),
-        None => of_worker(node).await,
-    }
-}
 
 pub(super) fn forks(node: &Node) -> Vec<(String, String)> {
     let all = node.manager().map(|manager| weft_manager::forks::all(&manager.view()));
     all.into_iter().flatten().map(|fork| (fork.text, fork.hint)).collect()
 }
 
-pub(super) fn broken_paths(node: &Node) -> Vec<(String, String, bool)> {
-    let Some(state) = node.manager().map(|manager| manager.view()) else { return Vec::new() };
-    let nodes = Vec::from_iter(state.nodes().map(|it| weft_proto::convert::node::node(it, None)));
-    weft_operations::paths::broken(&nodes)
-        .into_iter()
-        .map(|it| (it.text, it.hint, it.has_detour))
-        .collect()
-}
-
-fn of_cluster(state: &State) -> Vec<AilingService> {
-    let found = state.services().filter_map(|one| {
-        let tasks: Vec<_> = state.tasks_of(one.id).map(|it| task(state, it)).collect();
-        let found = condition::of(&service(state, one), &Vec::from_iter(&tasks), Timestamp::now())?;
-        (found.severity != Severity::Note).then(|| AilingService {
-            name: one.spec.name.clone(),
-            text: found.text,
-            hint: found.hint,
-            is_fault: found.severity == Severity::Fault,
-        })
-    });
-    let mut found: Vec<_> = found.collect();
-    found.sort_by(|a, b| a.name.cmp(&b.name));
-    found
-}
-
 /// A worker knows only its own failures, and asks the managers what has become of their slots.
-async fn of_worker(node: &Node) -> Vec<AilingService> {
+pub(super) async fn of_worker(node: &Node) -> Vec<AilingService> {
+    if node.manager().is_some() {
+        return Vec::new();
+    }
     let (mut failed, mut slots) = (gather::failed_tasks(node.worker()), BTreeSet::new());
     failed.retain(|task| slots.insert(task.name()));
     let recovered = join_all(failed.iter().map(|task| has_recovered(node, task))).await;

@@ -8,6 +8,7 @@ use weft_manager::{
     manager::Manager,
     store::{Proposals, Role, Status},
 };
+use weft_manager_health::{Severity, news::word};
 use weft_model::{State, Time, object::Node as Member};
 use weft_proto::convert::seen;
 use weft_worker::diagnostics::metrics::family::{counter, gauge, gauges};
@@ -178,13 +179,28 @@ fn certificates(state: &State) -> Family {
     gauges("route_certificate_expiry_timestamp", help, ends).in_unit(Unit::Seconds)
 }
 
-pub fn problems(all: Vec<weft_operations::overview::Trouble>) -> [Family; 2] {
-    // Two nodes may have one name.
-    let each = BTreeMap::from_iter(
-        all.into_iter().map(|it| (vec![("kind", it.kind.to_owned()), ("name", it.name)], 1.0)),
-    );
+pub fn problems(manager: &Manager) -> [Family; 3] {
+    // An object may have several problems, and two nodes may have one name.
+    let mut each = BTreeMap::new();
+    let mut causes = BTreeMap::new();
+    for problem in weft_manager::api::problems::all(manager)
+        .iter()
+        .filter(|problem| problem.severity > Severity::Note)
+    {
+        let mut labels =
+            vec![("kind", problem.subject.kind.to_owned()), ("name", problem.subject.name.clone())];
+        if problem.needs_action() {
+            each.insert(labels.clone(), 1.0);
+        }
+        labels.extend([
+            ("cause", problem.cause.clone()),
+            ("severity", word(problem.severity).to_owned()),
+        ]);
+        causes.insert(labels, 1.0);
+    }
     [
         gauge("problems", "Number of problems of the cluster (reported by the leader)", each.len()),
         gauges("problem", "A problem that weft top explains", each),
+        gauges("problem_cause", "A cause of a problem, with its severity", causes),
     ]
 }

@@ -152,6 +152,8 @@ async fn refresh_facts(node: std::sync::Weak<Node>, joined: Arc<Joined>) {
             (Arc::downgrade(&node.worker), joined.description.borrow().local_networks.clone());
         let has_other_networks =
             || worker.upgrade().is_some_and(|it| it.network_names() != networks);
+        let start_error = joined.description.borrow().health.start_error.clone();
+        let weak = Arc::downgrade(&node);
         drop(node);
         let changed = async {
             status
@@ -168,6 +170,7 @@ async fn refresh_facts(node: std::sync::Weak<Node>, joined: Arc<Joined>) {
             true = changed => {}
             Ok(()) = plugins.changed() => {}
             () = volumes.summary_changed(&reported) => {}
+            () = super::health::start_error_changed(&weak, &start_error) => {}
             () = tokio::time::sleep(FACTS_EVERY.max(began.elapsed() * FACTS_SHARE)) => {}
         }
     }

@@ -18,11 +18,19 @@ pub(crate) struct Draft {
     wake_at: Option<Time>,
     /// The services that may need a decision; `None`: all.
     pub(crate) scope: Option<BTreeSet<ServiceId>>,
+    pub(crate) clearances: Option<Arc<crate::clearance::Clearances>>,
 }
 
 impl Draft {
     pub(crate) fn new(state: &State, now: Time) -> Self {
-        Self { state: state.clone(), now, commands: Vec::new(), wake_at: None, scope: None }
+        Self {
+            state: state.clone(),
+            now,
+            commands: Vec::new(),
+            wake_at: None,
+            scope: None,
+            clearances: None,
+        }
     }
 
     /// Returns the state with all decisions applied.

@@ -20,6 +20,8 @@ pub(crate) enum FilterReason {
     /// The node has room once its stopping tasks have ended.
     Releasing,
     OutOfTouch,
+    /// The node can start no container, for this reason.
+    CannotStart(String),
     /// Paused or drained.
     Unavailable(&'static str),
     Affinity(Conflict),
@@ -111,6 +113,9 @@ pub(crate) fn check(
     let placement = &service.spec.placement;
     if let Some(broken) = placement.constraints.iter().find(|c| !c.allows(node)) {
         return Err(FilterReason::Constraint(broken.to_string()));
+    }
+    if !node.description.health.start_error.is_empty() {
+        return Err(FilterReason::CannotStart(node.description.health.start_error.clone()));
     }
     if let Some(conflict) = affinity::conflict(state, service, task.slot, node.id) {
         return Err(FilterReason::Affinity(conflict));
@@ -242,7 +247,7 @@ pub(crate) fn explain(reasons: &Reasons) -> String {
                 FilterReason::Insufficient(what) => {
                     format!("insufficient resources on {nodes}: {what}")
                 }
-                FilterReason::OutOfTouch => format!("{nodes} unreachable"),
+                FilterReason::OutOfTouch => format!("{nodes} unreachable"), FilterReason::CannotStart(why) => format!("{nodes} cannot start tasks: {why}"),
                 FilterReason::Unavailable(how) => format!("{nodes} {how}"),
                 FilterReason::Constraint(constraint) => {
                     format!("scheduling constraint {constraint} not satisfied on {nodes}")
@@ -288,6 +293,7 @@ pub(crate) fn hint(reasons: &Reasons, overlaps: bool) -> &'static str {
             "lower --reserve-memory or --reserve-cpu, scale down, or add nodes"
         }
         Some(FilterReason::OutOfTouch) => "weft node ls: start the daemon on nodes that are down",
+        Some(FilterReason::CannotStart(_)) => "repair the disk of the node that weft top names",
         Some(FilterReason::Unavailable(_)) => "weft node update --availability active NODE",
         Some(FilterReason::Constraint(text)) if text.replace(' ', "") == "node.role==worker" => {
             "add a worker; or for a user's service: weft user update NAME --managers, and deploy again"

@@ -15,6 +15,7 @@ pub mod affinity;
 mod allocator;
 mod bind;
 pub mod choose;
+pub mod clearance;
 mod constraints;
 mod draft;
 mod fill;
@@ -85,6 +86,8 @@ pub fn step(state: &State, now: Time, ids: &mut dyn IdSource) -> Step {
 pub struct Incremental {
     /// The state of an earlier run, and the services that needed commands in it.
     checked: Option<(State, BTreeSet<ServiceId>)>,
+    /// `None`: no release waits for a judgement.
+    pub clearances: Option<std::sync::Arc<clearance::Clearances>>,
 }
 
 impl Incremental {
@@ -92,6 +95,7 @@ impl Incremental {
     /// value when one is due.
     pub fn step(&mut self, state: &State, now: Time, ids: &mut dyn IdSource) -> Step {
         let mut draft = Draft::new(state, now);
+        draft.clearances.clone_from(&self.clearances);
         draft.scope = self.checked.as_ref().and_then(|(checked, unsettled)| {
             let mut scope = &changed_services(checked, state)? | unsettled;
             scope.extend([checked, state].into_iter().flat_map(affinity::involved));

@@ -30,7 +30,7 @@ pub(crate) struct Load {
 
 pub(crate) struct ServiceLoad {
     pub spread: Spread,
-    /// Nodes on which the current spec keeps failing.
+    /// Nodes on which the current spec keeps failing, would lack a limit, or would find a full disk.
     pub faulty: BTreeSet<NodeId>,
     /// Nodes on which other tasks count on the service.
     pub accompanied: BTreeSet<NodeId>,
@@ -54,7 +54,12 @@ impl Load {
                     all.entry(node).and_modify(|count| *count -= 1);
                 }
             }
-            let faulty = faulty_nodes(state, service, now);
+            let mut faulty = faulty_nodes(state, service, now);
+            let unsound = state.nodes().filter(|node| {
+                node.description.disk_full
+                    || node.description.health.ignored_limit(&service.spec.container).is_some()
+            });
+            faulty.extend(unsound.map(|node| node.id));
             let accompanied = affinity::accompanied_on(state, service);
             services.insert(service.id, ServiceLoad { spread, faulty, accompanied, slots });
         }

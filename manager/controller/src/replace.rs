@@ -150,6 +150,9 @@ fn finish(
     if let Some(at) = until.filter(|at| *at > draft.now()) {
         return draft.wake(at);
     }
+    if rollout.clearances.as_ref().is_some_and(|cleared| !cleared.may_finish(service)) {
+        return draft.wake(draft.now() + crate::clearance::POLL);
+    }
     for (_, phase) in phases {
         if let Phase::Leaving(task) = phase {
             slots::stop(draft, task);

@@ -16,6 +16,7 @@ use weft_model::{
 };
 
 use crate::{
+    clearance::{self, Clearances},
     draft::Draft,
     hold, inherit,
     restart::{self, Start, run_time},
@@ -45,6 +46,7 @@ pub(crate) enum Phase<'a> {
     /// Neither serves.
     Changing,
     /// The successor is in the first batch, and has proved itself if it runs until this time.
+    /// A slot that waits for a clearance is looked at again then.
     Watched(Time),
     /// The new constraints of a global service exclude the node.
     Leaving(&'a Task),
@@ -65,6 +67,8 @@ pub(crate) struct Rollout<'a> {
     proved: BTreeSet<u64>,
     /// The newest failed task of each slot that has one.
     failed: BTreeMap<Slot, &'a Task>,
+    /// Present if the release is judged by its answers.
+    pub clearances: Option<Arc<Clearances>>,
 }
 
 impl<'a> Rollout<'a> {
@@ -92,6 +96,10 @@ impl<'a> Rollout<'a> {
             first_watch,
             proved: BTreeSet::new(),
             failed,
+            clearances: draft
+                .clearances
+                .clone()
+                .filter(|_| update.is_some() && Clearances::is_needed(service)),
         };
         let has_lasted = |task: &&Arc<Task>| rollout.seen_running(task) >= Some(first_watch);
         rollout.proved = rollout.new_tasks().filter(has_lasted).map(|it| it.spec_version).collect();
@@ -234,6 +242,9 @@ impl<'a> Rollout<'a> {
         if !is_in_touch(state, old) || old.unconfirmed {
             return Phase::Stalled;
         }
+        if self.clearances.as_ref().is_some_and(|cleared| !cleared.may_begin(service)) {
+            return Phase::Watched(self.now + clearance::POLL);
+        }
         let start = match self.failed.get(&old.slot) {
             Some(failed) => restart::after(service, failed, tasks, self.now),
             None => Some(Start::first(self.now)),
@@ -312,6 +323,10 @@ impl<'a> Rollout<'a> {
 
     /// Returns the end of a running task's watch, cut to `limit`, unless that has passed.
     fn watched_until(&self, task: &Task, limit: Duration) -> Option<Time> {
+        let is_judged = is_current(self.service, task) && serves(&self.state, task);
+        if is_judged && self.clearances.as_ref().is_some_and(|cleared| !cleared.has(task)) {
+            return Some(self.now + clearance::POLL);
+        }
         let until =
             self.seen_since(task).filter(|_| self.is_new(task))? + self.first_watch.min(limit);
         (!self.proved.contains(&task.spec_version) && until > self.now).then_some(until)

@@ -1,5 +1,4 @@
-//! The condition of a service, judged from its tasks. `weft top`, `weft doctor`, `weft service ls`
-//! and the web page all show this one judgement. Pure functions.
+//! The failures of a service's tasks and the progress of its update, in words. Clients use them too.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,17 +6,13 @@ use jiff::{SignedDuration, Timestamp};
 use weft_docker_types::{
     json::{
         SHORT_ID,
-        schedule::{Runs, is_between_runs},
         service::is_job,
-        task::{is_unready, is_wanted, reason, runs, state, state_of},
+        task::{is_wanted, reason, runs, state, state_of},
     },
     protobuf::ProtoTimestamp,
     text::time::timestamp,
 };
-use weft_proto::{
-    convert::unused_log,
-    v1::{self, DesiredState, TaskState},
-};
+use weft_proto::v1::{self, DesiredState, TaskState};
 
 /// Number of failures in a row from which a running task has to prove itself.
 const REPEATED: u32 = 2;
@@ -29,25 +24,6 @@ const HEALTHY: SignedDuration = SignedDuration::from_secs(60);
 const PERIODIC: SignedDuration = SignedDuration::from_secs(10);
 /// How long a rollback is worth a note.
 const LATELY: SignedDuration = SignedDuration::from_mins(10);
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Severity {
-    /// The service is healthy.
-    Note,
-    /// Tasks are missing, and nothing shows that they will not come.
-    Short,
-    /// The service needs help.
-    Fault,
-}
-
-/// The most important thing to know about a service.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Condition {
-    pub severity: Severity,
-    pub text: String,
-    /// A command that helps, or tells more.
-    pub hint: String,
-}
 
 pub fn has_failed(task: &v1::Task) -> bool {
     matches!(state_of(task), TaskState::Failed | TaskState::Rejected)
@@ -109,108 +85,10 @@ pub fn updated_slots(service: &v1::Service, tasks: &[&v1::Task]) -> usize {
     BTreeSet::from_iter(new.map(|task| slot(task))).len()
 }
 
-fn updated(service: &v1::Service, tasks: &[&v1::Task]) -> String {
+pub(crate) fn updated(service: &v1::Service, tasks: &[&v1::Task]) -> String {
     // All tasks of a rebalance have the current spec.
     let verb = if service.rebalancing { "running" } else { "done" };
     format!("{} of {} {verb}", updated_slots(service, tasks), service.desired_tasks)
-}
-
-/// Returns `None` if all is well. `tasks` are all those of the service.
-pub fn of(service: &v1::Service, tasks: &[&v1::Task], now: Timestamp) -> Option<Condition> {
-    let spec = service.spec.as_ref()?;
-    let (name, ps) = (&spec.name, format!("weft service ps {}", spec.name));
-    let found = |severity, text, hint| Some(Condition { severity, text, hint });
-    let update = unfinished_update(service);
-    let failure = failure(service, tasks, now);
-    let look = failure.as_ref().map_or_else(|| ps.clone(), |it| it.look(&ps));
-    // Its client has the result.
-    if spec.container.as_ref().is_some_and(|it| !it.one_off.is_empty()) {
-        return None;
-    }
-    if service.stopped {
-        return found(
-            Severity::Note,
-            "stopped on request".to_owned(),
-            "weft compose start".to_owned(),
-        );
-    }
-    if let Some(status) = update.filter(|it| it.state.ends_with("paused") && !is_canary(it)) {
-        let or = if status.state == "paused" {
-            format!(", or: weft service rollback {name}")
-        } else {
-            String::new()
-        };
-        let hint = match service.rebalancing {
-            true => format!("{look}; then: weft service rebalance {name}"),
-            false => format!("{look}; then update the service again{or}"),
-        };
-        return found(Severity::Fault, update_text(status), hint);
-    }
-    let during = match update {
-        Some(status) if is_canary(status) => "update paused on request, ",
-        Some(_) if service.rebalancing => "rebalance in progress, ",
-        Some(status) if status.state == "updating" => "update in progress, ",
-        Some(_) => "rollback in progress, ",
-        None => "",
-    };
-    let stuck = tasks.iter().filter(|task| is_wanted(task)).filter_map(|task| task.stuck.as_ref());
-    let stuck = stuck.min_by_key(|stuck| stuck.hint.is_empty());
-    if let Some(stuck) = stuck.filter(|stuck| !stuck.hint.is_empty()) {
-        return found(Severity::Fault, format!("{during}{}", stuck.reason), stuck.hint.clone());
-    }
-    if let Some(failure) = failure {
-        let text = format!("{during}{}: {}", failure.count(), end_reason(failure.task));
-        return found(Severity::Fault, text, look);
-    }
-    // A job often has the image of a server, with its check.
-    if let Some(task) = tasks.iter().find(|task| is_unready(task) && !is_job(spec)) {
-        let text = format!("{during}{} is {}", task.name, reason(task));
-        return found(Severity::Fault, text, format!("weft logs {:.SHORT_ID$}", task.id));
-    }
-    let scheduled = service.runs.as_ref().filter(|runs| runs.next_at.is_some());
-    if scheduled.is_some_and(|runs| runs.last_state() == v1::JobRunState::Failed) {
-        return found(Severity::Fault, "the last run did not complete".to_owned(), ps);
-    }
-    // A job may limit how many of its tasks run at once.
-    let is_short = match is_job(spec) {
-        true if is_between_runs(service) || tasks.iter().any(|task| is_unready(task)) => false,
-        true => service.running_tasks == 0 && service.completed_tasks < service.desired_tasks,
-        false => {
-            service.running_tasks as usize + finished(service, tasks)
-                < service.desired_tasks as usize
-        }
-    };
-    if is_short {
-        let placed = tasks.iter().filter(|task| is_wanted(task) && !task.node_id.is_empty());
-        let placed: BTreeSet<_> = placed.map(|task| slot(task)).collect();
-        let lost =
-            tasks.iter().find(|it| it.node_down && it.slot > 0 && !placed.contains(&slot(it)));
-        let severity = if lost.is_some() { Severity::Fault } else { Severity::Short };
-        let lost = lost.map(|task| format!("node {} is down", task.node_hostname));
-        let why = stuck.map(|stuck| stuck.reason.clone()).or(lost).map(|why| format!(": {why}"));
-        let (running, desired) = (service.running_tasks, service.desired_tasks);
-        let text = format!("{during}{running} of {desired} tasks run{}", why.unwrap_or_default());
-        return found(severity, text, ps);
-    }
-    if let Some(warning) = service.warnings.first() {
-        return found(Severity::Fault, warning.clone(), "on that node: weft doctor".to_owned());
-    }
-    if let Some(status) = update.filter(|status| !status.awaited_job.is_empty()) {
-        return found(
-            Severity::Note,
-            status.message.clone(),
-            format!("weft service logs {}", status.awaited_job),
-        );
-    }
-    if update.is_some() {
-        let why = stuck.map(|stuck| format!(": {}", stuck.reason)).unwrap_or_default();
-        return found(Severity::Note, format!("{during}{}{why}", updated(service, tasks)), ps);
-    }
-    let rollback = recent_rollback(service, now);
-    // `docker stack deploy` drops the warnings for a new service, so this may be the only one.
-    let unused = || unused_log::of(spec).warnings().into_iter().next();
-    let skipped = || Some(format!("skipped the run of {}", Runs::local(service)?.skipped_text()?));
-    found(Severity::Note, rollback.map(update_text).or_else(skipped).or_else(unused)?, ps)
 }
 
 pub(crate) fn recent_rollback(service: &v1::Service, now: Timestamp) -> Option<&v1::UpdateStatus> {
@@ -226,7 +104,7 @@ pub fn is_canary(status: &v1::UpdateStatus) -> bool {
 }
 
 /// Returns the number of slots whose task has exited with 0, and is not meant to be restarted.
-fn finished(service: &v1::Service, tasks: &[&v1::Task]) -> usize {
+pub(crate) fn finished(service: &v1::Service, tasks: &[&v1::Task]) -> usize {
     let policy = service.spec.as_ref().and_then(|spec| spec.restart).unwrap_or_default();
     let may_end =
         matches!(policy.condition(), v1::RestartCondition::None | v1::RestartCondition::OnFailure);
@@ -240,14 +118,14 @@ fn finished(service: &v1::Service, tasks: &[&v1::Task]) -> usize {
 }
 
 /// The last failure in a slot that has not recovered.
-struct Failure<'a> {
-    task: &'a v1::Task,
+pub(crate) struct Failure<'a> {
+    pub task: &'a v1::Task,
     /// Number of failures in a row.
     times: u32,
 }
 
 impl Failure<'_> {
-    fn count(&self) -> String {
+    pub fn count(&self) -> String {
         let verb = if has_failed(self.task) { "failed" } else { "exited" };
         match self.times {
             1 => format!("{} {verb}", self.task.name),
@@ -256,7 +134,7 @@ impl Failure<'_> {
     }
 
     /// The name of the task would stand for its successor.
-    fn look(&self, ps: &str) -> String {
+    pub fn look(&self, ps: &str) -> String {
         match self.task.started_at.is_some()
             || self.task.status.as_ref().is_some_and(|it| it.exit_code.is_some())
         {
@@ -267,13 +145,22 @@ impl Failure<'_> {
 }
 
 /// Returns the most frequent failure of the service's current spec.
-fn failure<'a>(
+pub(crate) fn failure<'a>(
     service: &v1::Service,
     tasks: &[&'a v1::Task],
     now: Timestamp,
 ) -> Option<Failure<'a>> {
+    failure_of(service, service.spec_version, tasks, now)
+}
+
+pub(crate) fn failure_of<'a>(
+    service: &v1::Service,
+    spec_version: u64,
+    tasks: &[&'a v1::Task],
+    now: Timestamp,
+) -> Option<Failure<'a>> {
     let mut slots: BTreeMap<_, Vec<&v1::Task>> = BTreeMap::new();
-    for task in tasks.iter().copied().filter(|task| task.spec_version == service.spec_version) {
+    for task in tasks.iter().copied().filter(|task| task.spec_version == spec_version) {
         slots.entry(slot(task)).or_default().push(task);
     }
     let is_short = service.running_tasks < service.desired_tasks;
@@ -312,6 +199,6 @@ pub fn since(task: &v1::Task) -> Timestamp {
     time(task.status.as_ref().and_then(|status| status.since.as_ref()))
 }
 
-fn time(time: Option<&ProtoTimestamp>) -> Timestamp {
+pub(crate) fn time(time: Option<&ProtoTimestamp>) -> Timestamp {
     time.and_then(timestamp).unwrap_or_default()
 }

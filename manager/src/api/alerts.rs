@@ -114,7 +114,7 @@ impl AlertService for Api {
         let (subject, text) =
             (format!("alert {}", receiver.name), "Weft reaches this receiver".to_owned());
         let entry =
-            Entry { id: "test".to_owned(), status: "test", subject, text, hint: String::new() };
+            Entry { id: "test".to_owned(), status: "test", subject, text, ..Entry::default() };
         let entries = Vec::from_iter((receiver.format != AlertFormat::Heartbeat).then_some(entry));
         let sent = webhook::send(receiver, &manager.cluster().to_string(), &entries).await;
         sent.map_err(|why| {

@@ -254,7 +254,7 @@ pub(super) fn inspected(manager: &Manager, state: &State, node: &Node) -> GetNod
     GetNodeResponse { node: Some(in_detail(manager, state, node)), in_raft }
 }
 
-fn as_manager(node: &Node, status: &StoreStatus) -> ManagerStatus {
+pub(super) fn as_manager(node: &Node, status: &StoreStatus) -> ManagerStatus {
     let leader = status.leadership.leader.as_ref();
     let leads = leader.is_some_and(|leader| leader.number == node.number);
     let refused = status.refusals.contains_key(&node.number);

@@ -46,6 +46,7 @@ pub(super) async fn logs(
         request.routes = state.routes().map(|(_, it)| it.to_string()).collect();
     }
     request.tail = if request.tail == 0 { TAIL_MAX } else { request.tail.min(TAIL_MAX) };
+    request.sample = false;
     let mut after = std::mem::take(&mut request.after);
     let call = |node: &Node, channel| {
         let since = after.get(&node.id.to_string()).copied().or(request.since);

@@ -143,6 +143,7 @@ impl StackService for Api {
         let request = request.into_inner();
         let choice = |state: &State, ids: &mut dyn IdSource| {
             let mut draft = Draft::new(state);
+            draft.broken = self.manager()?.core.broken_releases(state);
             let mut answer = draft.roll_back(&request, ids)?;
             if request.keep_restrictions || request.refuse_if_opens {
                 super::guards::refuse_openings(state, &draft.state)?;
@@ -189,6 +190,7 @@ async fn decide(
 ) -> Result<Option<(State, Vec<v1::StackChange>)>, Status> {
     let choice = |state: &State, ids: &mut dyn IdSource| {
         let mut draft = Draft::new(state);
+        draft.broken = manager.core.broken_releases(state);
         draft.as_release(request, |draft| draft.deploy(request, ids, allocated))?;
         draft.check_certificates(state, manager.core.clock.now())?;
         draft.note_openings(state);
@@ -203,11 +205,18 @@ struct Draft {
     state: State,
     commands: Vec<Command>,
     changes: Vec<v1::StackChange>,
+    /// The services whose present release is known not to answer.
+    broken: std::collections::BTreeSet<weft_model::ServiceId>,
 }
 
 impl Draft {
     fn new(state: &State) -> Self {
-        Self { state: state.clone(), commands: Vec::new(), changes: Vec::new() }
+        Self {
+            state: state.clone(),
+            commands: Vec::new(),
+            changes: Vec::new(),
+            broken: Default::default(),
+        }
     }
 
     fn apply(&mut self, command: Command, change: v1::StackChange) -> Result<(), Status> {

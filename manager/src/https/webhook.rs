@@ -20,13 +20,15 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// Chat services refuse long messages.
 const TEXT_MAX: usize = 1_500;
 
-#[derive(Debug, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Entry {
     /// The same for a problem, for its end, and for a repetition of either.
     pub id: String,
     /// `problem`, `resolved` or `test`.
     pub status: &'static str,
     pub subject: String,
+    pub cause: String,
+    pub severity: &'static str,
     pub text: String,
     pub hint: String,
 }

@@ -63,6 +63,7 @@ impl Planner {
         if now >= self.due || self.due > now + RESYNC {
             *self = Self { due: now + RESYNC, ..Self::default() };
         }
+        self.controllers.clearances = Some(core.health.clearances.load_full());
         let step = core.with_ids(|ids| self.controllers.step(&state, now, ids));
         self.due = step.wake_at.map_or(self.due, |at| at.min(self.due));
         (now, step.commands)

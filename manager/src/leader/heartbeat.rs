@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tokio::time::{Instant, sleep_until};
-use tracing::{info, warn};
+use tracing::warn;
 use weft_model::{Command, Proposal};
 
 use super::RETRY;
@@ -42,11 +42,6 @@ pub(super) async fn run(core: Arc<Core>) {
 }
 
 async fn write(core: &Core, commands: Vec<Command>) {
-    for command in &commands {
-        if let Command::SetNodeState { id, state, .. } = command {
-            info!(node = %id.short(), state = state.word(), "node state changed");
-        }
-    }
     let proposal = Proposal { request: None, now: core.clock.now(), commands, note: None };
     if let Err(error) = core.store.propose(proposal).await {
         warn!(%error, "failed to write the nodes' states");

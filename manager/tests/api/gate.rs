@@ -79,7 +79,7 @@ fn allowed(path: &str) -> &'static str {
         | ("weft.v1.AttachmentService" | "weft.v1.LocalFaultService", _)
         | ("weft.v1.AgentService", "Doctor") => "L",
         ("weft.v1.AgentService", "Links" | "Probe") | ("weft.v1.TrafficService", "Flows") => "LM",
-        ("weft.v1.FlowService" | "weft.v1.AuditService", "List")
+        ("weft.v1.FlowService" | "weft.v1.AuditService" | "weft.v1.ProblemService", "List")
         | ("weft.v1.UserService" | "weft.v1.AlertService", "List" | "ListCredentials") => "LMCV",
         ("weft.v1.UserService", "Login") => "LMWCA",
         ("weft.v1.AuditService", "Read") => "M",

@@ -178,6 +178,13 @@ impl AgentService for Agent {
         Err(Status::unimplemented(""))
     }
 
+    async fn edge_probe(
+        &self,
+        _: Request<weft_proto::v1::EdgeProbeRequest>,
+    ) -> Answer<weft_proto::v1::RouteLogsResponse> {
+        Err(Status::unimplemented(""))
+    }
+
     async fn kept_logs(
         &self,
         _: Request<weft_proto::v1::KeptLogsRequest>,

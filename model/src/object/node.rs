@@ -9,7 +9,7 @@ use std::{
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
-use super::{Meta, NodePlugin, NodeVolumes};
+use super::{Meta, NodeHealth, NodePlugin, NodeVolumes};
 use crate::{
     id::NodeId,
     schema::{Level, is_default},
@@ -131,6 +131,8 @@ pub struct NodeDescription {
     /// Whether the disk with the node's state or volumes is out of space or inodes, or nearly so.
     #[serde(default, skip_serializing_if = "is_default")]
     pub disk_full: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub health: NodeHealth,
     /// Whether the setting `compatibility` is "0.2", if it is given.
     #[serde(default, skip_serializing_if = "is_default")]
     pub asks_for_0_2: Option<bool>,

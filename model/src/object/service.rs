@@ -233,6 +233,9 @@ pub struct Task {
     /// The present [`ServiceSpec::readiness`] of the task's service.
     #[serde(default, skip_serializing_if = "is_default")]
     pub readiness: bool,
+    /// The present [`ServiceSpec::job_timeout`] of the task's service.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub timeout: Option<Duration>,
     /// Whether a later task may inherit the files of this one, which must then outlast a power cut.
     #[serde(default, skip_serializing_if = "is_default")]
     pub keeps_files: bool,
@@ -276,7 +279,7 @@ pub enum Cause {
     Failed,
     /// Stopped because its health check failed.
     Unhealthy,
-    /// The task's node was shut down, lost its power, or was removed.
+    /// The task's node was shut down, lost its power, was removed, or can start no container.
     NodeLost,
     /// Stopped at the request of the managers.
     Stopped,

@@ -157,6 +157,7 @@ fields! {
     TeamName: Phrase("name"),
     Egress: Setting("egress"),
     MaxErrorRatio: Setting("max-error-ratio"),
+    JobTimeout: Setting("job-timeout"),
     EndpointMode: Setting("endpoint-mode"),
     RestartCondition: Setting("restart-condition"),
     RestartDelay: Setting("restart-delay"),

@@ -1,6 +1,6 @@
 //! Routes: the host names and paths under which the nodes serve a service on ports 80 and 443.
 
-use std::{collections::BTreeSet, fmt, net::Ipv4Addr};
+use std::{collections::BTreeSet, fmt, net::Ipv4Addr, time::Duration};
 
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
@@ -15,6 +15,7 @@ const ROUTES_MAX: usize = 100;
 const HOST_MAX: usize = 253;
 const LABEL_MAX: usize = 63;
 const PATH_MAX: usize = 255;
+const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
 /// Maximum length of a list of networks. The edge searches it for each request.
 pub const PREFIXES_MAX: usize = 256;
 
@@ -47,6 +48,9 @@ pub struct Route {
     /// Name of a secret with lines of `USER:PASSWORD`; empty: the route asks for none.
     #[serde(default, skip_serializing_if = "is_default")]
     pub basic_auth: String,
+    /// Longest time from the end of a request to the head of its response.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub timeout: Option<Duration>,
 }
 
 /// Writes the name of the route, which is unique in the cluster.
@@ -103,6 +107,9 @@ impl Route {
     fn check_options(&self) -> Result<(), Invalid> {
         let invalid =
             |reason: &str, hint: &str| Err(Invalid::new(Field::Route, self, reason).hint(hint));
+        if self.timeout > Some(TIMEOUT_MAX) {
+            return invalid("the timeout is at most 24h", "leave it out for no limit");
+        }
         if self.redirect.is_empty() {
             return Ok(());
         }

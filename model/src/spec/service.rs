@@ -210,6 +210,9 @@ pub struct ServiceSpec {
     /// Share of answers with 5xx, in parts per million, by which new tasks may exceed the old ones.
     #[serde(default, skip_serializing_if = "is_default")]
     pub max_errors_ppm: Option<u32>,
+    /// Time after which a task of a job is stopped, and has failed.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub job_timeout: Option<Duration>,
     /// Whether a task that fails its health check only loses its traffic, and keeps running.
     #[serde(default, skip_serializing_if = "is_default")]
     pub readiness: bool,
@@ -262,6 +265,7 @@ impl ServiceSpec {
             rollback: None,
             update: UpdateConfig::default(),
             max_errors_ppm: None,
+            job_timeout: None,
             readiness: false,
             in_project: false,
             force_update: 0,
@@ -309,6 +313,7 @@ impl ServiceSpec {
             rollback: _,
             update: _,
             max_errors_ppm: _,
+            job_timeout: _,
             readiness: _,
             in_project: _,
             recreated: _,
@@ -467,6 +472,10 @@ impl ServiceSpec {
 
     fn check_updates(&self) -> Result<(), Invalid> {
         self.update.check(Field::UpdateDelay, Field::UpdateMonitor)?;
+        if self.job_timeout.is_some() && !self.mode.is_job() {
+            return Err(Invalid::new(Field::JobTimeout, "", "applies only to a job")
+                .hint("use the mode replicated-job or global-job"));
+        }
         if self.max_errors_ppm.is_some() && self.mode.is_job() {
             return Err(Invalid::new(Field::MaxErrorRatio, "", "does not apply to a job")
                 .hint("give it to the service that answers requests"));

@@ -337,6 +337,7 @@ fn as_in_0_1_0(description: &NodeDescription) -> NodeDescription {
         closed: false,
         no_vxlan: false,
         disk_full: false,
+        health: Default::default(),
         asks_for_0_2: None,
         compatibility: None,
         host_addresses: Default::default(),

@@ -171,6 +171,7 @@ impl<'a> Judge<'a> {
             rollback: _,
             update: _,
             max_errors_ppm: _,
+            job_timeout: _,
             readiness: _,
             in_project: _,
             force_update: _,

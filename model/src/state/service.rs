@@ -98,10 +98,14 @@ impl State {
         if service.spec.routes != spec.routes {
             self.reroute_tasks(&next);
         }
-        if service.spec.readiness != spec.readiness {
+        if service.spec.readiness != spec.readiness || service.spec.job_timeout != spec.job_timeout
+        {
             let live = self.tasks_of(id).filter(|task| task.is_live());
             for task in Vec::from_iter(live.map(|task| task.id)) {
-                self.change_task(task, |task| task.readiness = spec.readiness);
+                self.change_task(task, |task| {
+                    task.readiness = spec.readiness;
+                    task.timeout = spec.job_timeout;
+                });
             }
         }
         // Docker's client would take the old status for the result of this change.

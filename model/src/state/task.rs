@@ -57,6 +57,7 @@ impl State {
             prepared: false,
             unconfirmed: false,
             readiness: service.spec.readiness,
+            timeout: service.spec.job_timeout,
             keeps_files: service.spec.keeps_files(),
             inherits: None,
             force_update: match self.level >= Task::HANDOVER_LEVEL {

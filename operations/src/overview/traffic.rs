@@ -1,9 +1,6 @@
 //! Network traffic of containers, from two readings of their counters.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use futures::StreamExt as _;
 use serde::Serialize;
@@ -39,11 +36,8 @@ struct Reading {
 }
 
 impl Meter {
-    /// Returns the nodes that had time to answer, and did not.
-    pub(super) async fn read(&mut self, client: &Client, nodes: Vec<String>) -> BTreeSet<String> {
-        let (began, mut silent) = (Instant::now(), BTreeSet::new());
+    pub(super) async fn read(&mut self, client: &Client, nodes: Vec<String>) {
         let ask = |node: String| {
-            silent.extend((began.elapsed() < TIMEOUT / 2).then(|| node.clone()));
             let mut runtime = client.on_node(&node).runtime();
             async move { (runtime.stats(v1::StatsRequest::default()).await, node, Instant::now()) }
         };
@@ -51,9 +45,6 @@ impl Meter {
         let answers: Vec<_> = answers.take_until(sleep(TIMEOUT)).collect().await;
         let previous = std::mem::take(&mut self.0);
         for (answer, node, at) in answers {
-            if !answer.as_ref().is_err_and(|status| status.code() == tonic::Code::Unavailable) {
-                silent.remove(&node);
-            }
             for stats in answer.map(|it| it.into_inner().stats).unwrap_or_default() {
                 let bytes =
                     stats.networks.values().map(|it| [it.rx_bytes, it.tx_bytes]).fold([0; 2], add);
@@ -66,7 +57,6 @@ impl Meter {
                 self.0.insert(stats.id, Reading { node: node.clone(), at, bytes, rate });
             }
         }
-        silent
     }
 
     pub(super) fn of_node(&self, node: &str) -> Traffic {

@@ -70,6 +70,7 @@ pub(super) fn path(field: &Field) -> String {
         F::AcmeDirectory => "acme_directory",
         F::AcmeCa => "acme_ca",
         F::MaxErrorRatio => "spec.max_error_ratio",
+        F::JobTimeout => "spec.job_timeout",
         F::TrustedProxy => "trusted_proxies",
         F::ProxyProtocol => "proxy_protocol",
         F::Grant => "grant",

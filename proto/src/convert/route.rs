@@ -5,10 +5,11 @@ use std::ops::AddAssign;
 use ipnet::IpNet;
 use weft_model::spec::{Field, Invalid, PREFIXES_MAX, Route, RouteTls, rules::prefix};
 
+use super::value;
 use crate::v1;
 
-/// Number of requests from which a release is judged by its errors.
-pub const JUDGED_FROM: u64 = 20;
+/// Status of a request whose client left before the answer, as in the logs of nginx.
+pub const ABANDONED: u32 = 499;
 
 pub fn spec(route: &Route) -> v1::RouteSpec {
     v1::RouteSpec {
@@ -22,6 +23,7 @@ pub fn spec(route: &Route) -> v1::RouteSpec {
         redirect: route.redirect.clone(),
         allow: route.allow.iter().map(ToString::to_string).collect(),
         basic_auth: route.basic_auth.clone(),
+        timeout: route.timeout.map(value::duration),
     }
 }
 
@@ -33,7 +35,8 @@ pub fn specs_of(wire: &[v1::RouteSpec]) -> Result<Vec<Route>, Invalid> {
 }
 
 fn spec_of(wire: &v1::RouteSpec) -> Result<Route, Invalid> {
-    let v1::RouteSpec { name, port, certificate, no_tls, redirect, allow, basic_auth } = wire;
+    let v1::RouteSpec { name, port, certificate, no_tls, redirect, allow, basic_auth, timeout } =
+        wire;
     let invalid = |reason| Invalid::new(Field::Route, name, reason);
     let port = u16::try_from(*port).ok().filter(|port| *port != 0);
     let port = port.ok_or_else(|| invalid("the port of the tasks must be from 1 to 65535"))?;
@@ -51,7 +54,8 @@ fn spec_of(wire: &v1::RouteSpec) -> Result<Route, Invalid> {
     let (host, path) = Route::split(name);
     let (redirect, allow) =
         (redirect.trim_end_matches('/').to_owned(), prefixes(Field::Route, allow)?);
-    Ok(Route { host, path, port, tls, redirect, allow, basic_auth: basic_auth.clone() })
+    let timeout = value::span(Field::Route, timeout.as_ref())?.filter(|span| !span.is_zero());
+    Ok(Route { host, path, port, tls, redirect, allow, basic_auth: basic_auth.clone(), timeout })
 }
 
 /// Returns a warning for each CIDR that has bits beyond its length, as after a slip in that length.
@@ -97,6 +101,8 @@ impl AddAssign for v1::RouteStats {
         *self.recent.get_or_insert_default() += other.recent.unwrap_or_default();
         *self.total.get_or_insert_default() += other.total.unwrap_or_default();
         self.requests_per_second += other.requests_per_second;
+        self.abandoned = self.abandoned.saturating_add(other.abandoned);
+        self.waiting = self.waiting.saturating_add(other.waiting);
         for (bound, count) in other.times {
             let sum = self.times.entry(bound).or_default();
             *sum = sum.saturating_add(count);

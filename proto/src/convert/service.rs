@@ -43,6 +43,7 @@ pub fn spec(spec: &ServiceSpec) -> v1::ServiceSpec {
         rollback,
         update,
         max_errors_ppm,
+        job_timeout,
         readiness,
         in_project,
         unused_log,
@@ -81,6 +82,7 @@ pub fn spec(spec: &ServiceSpec) -> v1::ServiceSpec {
         update: Some(self::update(update)),
         rules: super::rules::rules(rules),
         max_error_ratio: max_errors_ppm.map(ratio),
+        job_timeout: job_timeout.map(value::duration),
         readiness: (readiness != in_project).then_some(*readiness),
         in_project: *in_project,
     }
@@ -130,6 +132,7 @@ pub fn spec_of<E: From<Invalid>>(
         update,
         host_lines,
         max_error_ratio,
+        job_timeout,
         readiness,
         in_project,
         // `auth_of` reads these.
@@ -178,6 +181,8 @@ pub fn spec_of<E: From<Invalid>>(
         update: update_of(UPDATE, update.as_ref())?,
         rules: super::rules::rules_of(rules.as_ref())?,
         max_errors_ppm: max_error_ratio.map(|it| ppm(Field::MaxErrorRatio, it)).transpose()?,
+        job_timeout: value::span(Field::JobTimeout, job_timeout.as_ref())?
+            .filter(|span| !span.is_zero()),
         readiness: readiness.unwrap_or(*in_project),
         in_project: *in_project,
         force_update: 0,

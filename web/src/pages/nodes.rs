@@ -20,10 +20,6 @@ pub(super) fn all(cluster: &Snapshot) -> impl Iterator<Item = Node<'_>> + Clone 
     cluster.all.nodes.iter().zip(&cluster.overview.nodes)
 }
 
-pub(super) fn finding(node: &overview::Node) -> Option<Finding> {
-    Some(Finding::problem(node.problem.as_ref()?, "nodes", &node.id))
-}
-
 pub(super) async fn table(page: &mut Draft<'_>, mut nodes: Vec<Node<'_>>) {
     nodes.sort_by_key(|(node, it)| (it.problem.is_none(), node.manager.is_none()));
     let part = page.part("Nodes", nodes);
@@ -47,7 +43,7 @@ pub(super) async fn page(page: &mut Draft<'_>, name: &str) -> Option<()> {
     let cluster = page.cluster;
     let (node, it) = find(all(cluster), name, |(_, it)| [&it.name, &it.id])?;
     page.view.title = format!("Node {}", it.name);
-    page.status("Ready", Vec::from_iter(finding(it)));
+    page.status("Ready", cluster.all.problems_of(&node.id).map(Finding::of).collect());
     page.facts([
         ("Role", text(it.role)),
         ("Availability", text(it.availability)),

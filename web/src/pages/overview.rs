@@ -6,7 +6,7 @@ use weft_operations::{objects::is_running, overview::Overview};
 
 use super::{
     draft::{Draft, by_id, by_name},
-    nodes, services, stacks, tasks,
+    services, stacks, tasks,
 };
 use crate::{
     source::Snapshot,
@@ -17,20 +17,8 @@ use crate::{
 const BOXES: usize = 30;
 
 pub(super) fn findings(cluster: &Snapshot) -> Vec<Finding> {
-    let nodes = cluster.overview.nodes.iter().filter_map(nodes::finding);
-    let faults = cluster.overview.faults.iter().map(|it| Finding::note(it, "faults", ""));
-    let services = services::findings(cluster, &Vec::from_iter(services::all(cluster)));
-    let paths = cluster.overview.paths.iter().map(|it| Finding {
-        what: text(&it.text).to("links", "").bad_if(!it.has_detour),
-        hint: it.hint.clone(),
-    });
-    let alerts = cluster
-        .overview
-        .problems
-        .iter()
-        .filter(|it| it.kind == "alert")
-        .map(|it| Finding::problem(&it.problem, "", ""));
-    nodes.chain(alerts).chain(paths).chain(faults).chain(services).collect()
+    let faults = cluster.overview.faults.iter().map(|fault| Finding::note(fault, "faults", ""));
+    cluster.all.problems.iter().map(Finding::of).chain(faults).collect()
 }
 
 pub(super) fn page(page: &mut Draft<'_>) {

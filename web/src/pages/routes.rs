@@ -1,21 +1,24 @@
 //! Routes and their certificates.
 
 use weft_operations::{
-    condition::Condition,
-    overview::Problem,
-    routes::{certificate_condition, certificate_text, condition, failure, figures, target_text},
+    problems::is_present,
+    routes::{certificate_text, figures, target_text, unanswered},
 };
 use weft_proto::v1::Route;
 
 use super::draft::Draft;
-use crate::{
-    source::Snapshot,
-    view::{Finding, text},
-};
+use crate::{source::Snapshot, view::text};
 
-pub(super) fn finding(cluster: &Snapshot, route: &Route) -> Option<Finding> {
-    let Condition { text, hint, .. } = condition(route, cluster.at)?;
-    Some(Finding::problem(&Problem { text, hint }, "routes", ""))
+fn has_problem(cluster: &Snapshot, route: &Route, causes: &[&str]) -> bool {
+    cluster
+        .all
+        .problems
+        .iter()
+        .filter(|problem| problem.kind == "route" && is_present(problem))
+        .any(|problem| {
+            causes.contains(&problem.cause.as_str())
+                && route.spec.as_ref().is_some_and(|spec| spec.name == problem.name)
+        })
 }
 
 pub(super) fn table(page: &mut Draft<'_>, mut routes: Vec<&Route>) {
@@ -23,18 +26,21 @@ pub(super) fn table(page: &mut Draft<'_>, mut routes: Vec<&Route>) {
     if !routes.is_empty() {
         cluster.routes.notices.iter().for_each(|notice| page.note(notice));
     }
-    routes.sort_by_cached_key(|route| finding(cluster, route).is_none());
+    routes.sort_by_cached_key(|route| !has_problem(cluster, route, &["requests", "certificate"]));
     page.table(page.part("Routes", routes), |route| {
         let [rate, _, errors, median, slow] = figures(route);
+        let [abandoned, waiting] = unanswered(route);
         let certificate = text(certificate_text(route.certificate.as_ref(), cluster.at));
         vec![
             ("Route", text(&route.url)),
             ("Target", text(target_text(route)).to("services", &route.service)),
             ("Requests", text(rate)),
-            ("5xx", text(errors).bad_if(failure(route).is_some())),
+            ("5xx", text(errors).bad_if(has_problem(cluster, route, &["requests"]))),
+            ("Given up", text(abandoned)),
+            ("Waiting", text(waiting)),
             ("P50", text(median)),
             ("P99", text(slow)),
-            ("Certificate", certificate.bad_if(certificate_condition(route, cluster.at).is_some())),
+            ("Certificate", certificate.bad_if(has_problem(cluster, route, &["certificate"]))),
             ("Issuer", text(route.certificate.as_ref().map_or("", |it| &it.issuer))),
         ]
     });

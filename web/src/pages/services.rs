@@ -39,15 +39,11 @@ pub(super) fn tasks_of<'a>(cluster: &'a Snapshot, services: &[Service<'_>]) -> V
 
 /// Returns what is worth knowing about services and their routes.
 pub(super) fn findings(cluster: &Snapshot, services: &[Service<'_>]) -> Vec<Finding> {
-    let own = services.iter().filter_map(|(_, it)| {
-        let note = || Some(Finding::note(it.note.as_ref()?, "services", &it.name));
-        it.problem
-            .as_ref()
-            .map(|problem| Finding::problem(problem, "services", &it.name))
-            .or_else(note)
-    });
-    let routed = routes_of(cluster, services).into_iter();
-    own.chain(routed.filter_map(|route| routes::finding(cluster, route))).collect()
+    services
+        .iter()
+        .flat_map(|(service, _)| cluster.all.problems_of(&service.id))
+        .map(Finding::of)
+        .collect()
 }
 
 fn routes_of<'a>(cluster: &'a Snapshot, services: &[Service<'_>]) -> Vec<&'a v1::Route> {

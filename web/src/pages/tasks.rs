@@ -113,5 +113,11 @@ fn node(it: &Task) -> Cell {
 }
 
 fn image(it: &Task) -> Cell {
-    text(it.container.as_ref().map_or("", |container| &container.image))
+    let Some(container) = &it.container else { return Cell::default() };
+    let pin = container.image_pin.iter().filter(|_| !container.image.contains('@'));
+    let mut ids = pin.flat_map(|pin| [&pin.digest].into_iter().chain(pin.platforms.values()));
+    match ids.find_map(|id| id.strip_prefix("sha256:")) {
+        Some(id) => text(format!("{}@{id:.12}", container.image)),
+        None => text(&container.image),
+    }
 }

@@ -13,6 +13,7 @@ use crate::{
     counts::RouteCounts,
     journal::{Entry, Selection},
     message::{self, Call, SOCKET},
+    probe::Probe,
 };
 
 #[derive(Debug, thiserror::Error)]
@@ -55,6 +56,10 @@ impl Client {
     /// Returns the last requests, the newest first.
     pub async fn requests(&self, wanted: Selection) -> Result<Vec<Entry>, ClientError> {
         self.call(&Call::Requests(wanted)).await
+    }
+
+    pub async fn probe(&self, probe: Probe) -> Result<Vec<Entry>, ClientError> {
+        self.call(&Call::Probe(probe)).await
     }
 
     async fn call<T: DeserializeOwned>(&self, call: &Call) -> Result<T, ClientError> {

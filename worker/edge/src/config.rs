@@ -44,6 +44,8 @@ pub struct Route {
     /// Identifies the tasks in counts, because addresses are reused.
     pub task_ids: BTreeMap<SocketAddr, String>,
     pub guard: Option<Guard>,
+    /// Longest time from the end of a request to the head of its response.
+    pub timeout: Option<std::time::Duration>,
 }
 
 /// The restrictions of a route.

@@ -91,6 +91,11 @@ impl Control {
                 reply(caller, self.shared.journal.read(&wanted));
                 return Ok(None);
             }
+            Call::Probe(probe) => {
+                let entries = crate::probe::run(self.shared.table.load_full(), probe);
+                tokio::spawn(async { reply(caller, entries.await) });
+                return Ok(None);
+            }
             Call::Stop => return Ok(Some(End::Stopped(caller))),
             Call::Succeed => {
                 let serves = message::in_time(async {

@@ -28,6 +28,9 @@ pub struct Counts {
     pub classes: [u64; 5],
     pub times: [u64; BUCKETS.len()],
     pub micros: u64,
+    /// Requests whose clients left before the answer. No other field counts them.
+    #[serde(default)]
+    pub abandoned: u64,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -38,6 +41,9 @@ pub struct RouteCounts {
     pub recent: Counts,
     /// The time that `recent` covers.
     pub span: Duration,
+    /// Slow requests that have no outcome yet.
+    #[serde(default)]
+    pub waiting: u64,
     /// The totals of the present tasks, by their IDs in the configuration.
     pub tasks: BTreeMap<String, Counts>,
 }
@@ -49,6 +55,8 @@ pub struct Counter {
     classes: [AtomicU64; 5],
     times: [AtomicU64; BUCKETS.len()],
     micros: AtomicU64,
+    abandoned: AtomicU64,
+    pub waiting: AtomicU64,
     earlier: Mutex<VecDeque<(Instant, Counts)>>,
 }
 
@@ -66,6 +74,10 @@ impl Counter {
         self.micros.fetch_add(micros, Relaxed);
     }
 
+    pub fn add_abandoned(&self) {
+        self.abandoned.fetch_add(1, Relaxed);
+    }
+
     pub fn total(&self) -> Counts {
         self.since(&Counts::default())
     }
@@ -75,6 +87,7 @@ impl Counter {
             classes: array::from_fn(|at| self.classes[at].load(Relaxed) - earlier.classes[at]),
             times: array::from_fn(|at| self.times[at].load(Relaxed) - earlier.times[at]),
             micros: self.micros.load(Relaxed).wrapping_sub(earlier.micros),
+            abandoned: self.abandoned.load(Relaxed) - earlier.abandoned,
         }
     }
 

@@ -26,6 +26,7 @@ mod listener;
 mod message;
 mod options;
 mod preamble;
+mod probe;
 mod process;
 mod proxy;
 mod refusal;
@@ -34,6 +35,7 @@ mod sockets;
 mod table;
 mod task_stream;
 mod tls;
+mod trail;
 mod tunnel;
 mod upload;
 mod upstream;
@@ -44,6 +46,7 @@ pub use counts::{BUCKETS, Counts, RouteCounts};
 pub use journal::{Entry, Selection};
 pub use message::SOCKET;
 pub use options::{Limits, Options, VERB};
+pub use probe::Probe;
 pub use process::{main, main_with};
 
 use std::{

@@ -9,7 +9,7 @@ use tokio::{
     net::UnixStream,
 };
 
-use crate::{config::Config, journal::Selection};
+use crate::{config::Config, journal::Selection, probe::Probe};
 
 /// Name of the control socket in the run directory.
 pub const SOCKET: &str = "edge.sock";
@@ -25,6 +25,8 @@ pub enum Call {
     Counts,
     /// The answer is a list of `Entry`.
     Requests(Selection),
+    /// The answer is a list of `Entry`.
+    Probe(Probe),
     /// The answers are the listening sockets and an `Option<Config>`. The successor sends one byte
     /// when it serves, and keeps the connection open as long as it runs.
     Succeed,

@@ -1,10 +1,6 @@
 //! Answers a request: with a challenge, a redirect, the response of a task, or a refusal.
 
-use std::{
-    net::IpAddr,
-    sync::Arc,
-    time::{Instant, SystemTime},
-};
+use std::{net::IpAddr, sync::Arc};
 
 use http::{
     HeaderValue, Method, Request, Response, StatusCode, Version,
@@ -21,11 +17,11 @@ use crate::{
     activity::Activity,
     admission::Ticket,
     body::Answer,
-    counts::Counter,
     headers::{self, Origin},
-    journal::{self, Entry},
+    journal,
     refusal::Refusal,
     shared::Shared,
+    trail::Trail,
     tunnel,
     upload::Upload,
     upstream::{Failure, Lease},
@@ -44,14 +40,6 @@ pub struct Proxy {
     /// Whether a balancer has named the client in `origin`.
     is_passed_on: bool,
     _ticket: Ticket,
-}
-
-/// How far a request has come.
-struct Trail {
-    began: Instant,
-    client: IpAddr,
-    route: Option<Arc<Counter>>,
-    task: Option<Arc<Counter>>,
 }
 
 impl Proxy {
@@ -107,13 +95,12 @@ impl Proxy {
         let _waiting = self.activity.wait_for_task();
         let (version, is_head) = (request.version(), request.method() == Method::HEAD);
         let line = journal::line(&request);
-        let mut trail =
-            Trail { began: Instant::now(), client: self.origin.address, route: None, task: None };
+        let mut trail = Trail::new(&self.shared.journal, line, self.origin.address);
         let result = self.relay(request, &mut trail).await;
         let is_last = self.shared.ending.initialized()
             || result.as_ref().is_err_and(|refusal| refusal.ends_connection());
         let mut response = result.unwrap_or_else(refusal);
-        self.record(trail, line, response.status());
+        trail.status = Some(response.status());
         if version == Version::HTTP_2 {
             // hyper leaves out the body only in HTTP/1.
             if is_head {
@@ -125,26 +112,10 @@ impl Proxy {
         response
     }
 
-    /// Counts an answer. A request whose client has hung up does not get here.
-    fn record(&self, trail: Trail, line: String, status: StatusCode) {
-        let Trail { began, client, route: Some(route), task } = trail else { return };
-        let (time, duration) = (SystemTime::now(), began.elapsed());
-        task.iter().chain([&route]).for_each(|counter| counter.add(status, duration));
-        self.shared.journal.add(Entry {
-            time,
-            route,
-            task,
-            client,
-            line,
-            status: status.as_u16(),
-            duration,
-        });
-    }
-
     async fn relay(
         self: &Arc<Self>,
         mut request: Request<Incoming>,
-        trail: &mut Trail,
+        trail: &mut Trail<'_>,
     ) -> Result<Response<Answer>, Refusal> {
         if let Some(response) = self.health(&request) {
             return Ok(response);
@@ -185,7 +156,7 @@ impl Proxy {
         host: &str,
         request: &mut Request<Incoming>,
         origin: &Origin,
-        trail: &mut Trail,
+        trail: &mut Trail<'_>,
     ) -> Result<Option<Response<Answer>>, Refusal> {
         let (table, uri) = (self.shared.table.load(), request.uri());
         if let Some(authorization) = table.challenge(uri.path()) {
@@ -193,6 +164,7 @@ impl Proxy {
         }
         let target = table.find(host, uri.path())?;
         (trail.client, trail.route) = (origin.address, Some(Arc::clone(&target.counter)));
+        trail.timeout = target.timeout;
         let moved = target.moved(uri);
         if moved.is_none() && (origin.secure || !target.redirect) {
             if let Some(guard) = &target.guard {
@@ -217,19 +189,26 @@ impl Proxy {
         &self,
         host: &str,
         mut request: Request<Upload>,
-        trail: &mut Trail,
+        trail: &mut Trail<'_>,
     ) -> Result<(Response<Incoming>, Lease), Refusal> {
         let mut tried = Vec::new();
         while tried.len() < ATTEMPTS {
             // The tasks may have been replaced during the last attempt.
             let task = self.shared.table.load().find(host, request.uri().path())?.pick(&tried);
             let Some((task, counter)) = task else { break };
-            // A task that took no connection has failed, although the next one may answer.
-            if let Some(failed) = trail.task.replace(counter) {
-                failed.add(StatusCode::BAD_GATEWAY, trail.began.elapsed());
-            }
+            trail.try_task(counter);
             let address = task.address;
-            match task.send(request).await {
+            let sent = request.body_mut().sent();
+            let timeout = async {
+                sent.await;
+                trail.wait().await;
+            };
+            let result = tokio::select! {
+                biased;
+                result = task.send(request) => result,
+                () = timeout => return Err(Refusal::Timeout),
+            };
+            match result {
                 Ok(answered) => return Ok(answered),
                 Err(Failure::Sent(refusal)) => return Err(refusal),
                 Err(Failure::Unsent(unsent)) => request = *unsent,

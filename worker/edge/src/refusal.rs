@@ -34,6 +34,8 @@ pub enum Refusal {
     Unreachable,
     #[error("the service sent no valid response")]
     BadResponse,
+    #[error("the service has not answered within the timeout of the route")]
+    Timeout,
 }
 
 impl Refusal {
@@ -48,6 +50,7 @@ impl Refusal {
             Self::NoRoute => StatusCode::NOT_FOUND,
             Self::NoTask => StatusCode::SERVICE_UNAVAILABLE,
             Self::Unreachable | Self::BadResponse => StatusCode::BAD_GATEWAY,
+            Self::Timeout => StatusCode::GATEWAY_TIMEOUT,
         }
     }
 

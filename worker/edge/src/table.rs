@@ -39,7 +39,8 @@ pub struct Table {
 
 pub struct Target {
     segments: Vec<Vec<u8>>,
-    tasks: Vec<(Arc<Task>, Arc<Counter>)>,
+    pub tasks: Vec<(Arc<Task>, Arc<Counter>)>,
+    pub timeout: Option<std::time::Duration>,
     turn: AtomicUsize,
     pub redirect: bool,
     location: Option<String>,
@@ -84,6 +85,7 @@ impl Table {
                 tasks: tasks.collect(),
                 turn: AtomicUsize::new(0),
                 redirect: route.redirect,
+                timeout: route.timeout,
                 location: route.location.clone(),
                 guard: route.guard.clone(),
                 counter: counter(name),
@@ -181,6 +183,7 @@ impl Target {
             recent,
             span,
             tasks,
+            waiting: self.counter.waiting.load(Relaxed),
         }
     }
 

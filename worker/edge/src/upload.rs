@@ -9,7 +9,10 @@ use std::{
 
 use bytes::Bytes;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
-use tokio::time::{Sleep, sleep, timeout};
+use tokio::{
+    sync::oneshot,
+    time::{Sleep, sleep, timeout},
+};
 
 use crate::refusal::Refusal;
 
@@ -26,12 +29,25 @@ pub struct Upload {
     patience: Option<Duration>,
     deadline: Option<Pin<Box<Sleep>>>,
     received: usize,
+    /// Dropped with the upload, when all of it is sent.
+    unsent: Option<oneshot::Sender<()>>,
 }
 
 impl Upload {
     pub fn new(body: Incoming, patience: Option<Duration>) -> Self {
         let body = Some(body).filter(|body| !body.is_end_stream());
-        Self { body, patience, deadline: None, received: 0 }
+        Self { body, patience, deadline: None, received: 0, unsent: None }
+    }
+
+    /// Returns a future that is ready when the body has been sent.
+    pub fn sent(&mut self) -> impl Future<Output = ()> + use<> {
+        let (sender, receiver) = self.body.is_some().then(oneshot::channel).unzip();
+        self.unsent = sender;
+        async {
+            if let Some(receiver) = receiver {
+                let _ = receiver.await;
+            }
+        }
     }
 }
 

@@ -131,6 +131,11 @@ impl Embedded {
         Ok(Self { inner: Arc::new(inner) })
     }
 
+    /// Returns the state directory and the run directory.
+    pub fn directories(&self) -> [&std::path::Path; 2] {
+        [&self.inner.state_dir, &self.inner.run_dir]
+    }
+
     fn layout(&self, id: &ContainerId) -> Layout {
         Layout::new(&self.inner.run_dir, &self.inner.state_dir, id)
     }

@@ -190,6 +190,8 @@ impl<D: Dial> Session<D> {
                     hello.description.volumes.clone_from(&next.volumes);
                     hello.description.local_networks.clone_from(&next.local_networks);
                     hello.description.broken_paths.clone_from(&next.broken_paths);
+                    hello.description.health.clone_from(&next.health);
+                    hello.description.disk_full = next.disk_full;
                     // These change too often for a new session, which any other change needs.
                     if changed.is_err() || hello.description != next {
                         return Ok(());

@@ -11,6 +11,7 @@ mod secrets;
 mod sockets;
 mod traffic;
 mod unhealthy;
+mod waits;
 
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -181,6 +181,15 @@ impl AgentService for AgentApi {
             .map(Response::new)
     }
 
+    async fn edge_probe(
+        &self,
+        request: Request<v1::EdgeProbeRequest>,
+    ) -> Reply<v1::RouteLogsResponse> {
+        edge::probe(self.edge.as_ref().ok_or_else(simulated)?, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
     async fn links(&self, request: Request<AgentLinksRequest>) -> Reply<NodeLinksResponse> {
         let Some(links) = &self.sources.links else {
             return Ok(Response::new(NodeLinksResponse::default()));

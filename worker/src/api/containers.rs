@@ -183,6 +183,8 @@ impl ContainerService for ContainerApi {
         let platform = made.platform.filter(|_| !platform_chosen);
         warnings.extend(platform.iter().filter_map(platform_warning));
         let state = self.sources.local()?.state();
+        warnings
+            .extend(state.container(made.id).and_then(|made| limit_warning(&made.spec.container)));
         warnings.extend(state.container(made.id).and_then(|it| mac_warning(it)));
         warnings.extend(self.sources.local()?.firewall_warning(made.id).await);
         Ok(Response::new(v1::CreateContainerResponse { container_id, name, warnings }))
@@ -302,4 +304,17 @@ pub(super) async fn run_detached<T: Send + 'static>(
 ) -> Result<T, Status> {
     let done = weft_proto::task::spawn(work).await;
     done.map_err(internal)?.map_err(own::status)
+}
+
+fn limit_warning(container: &weft_model::spec::ContainerSpec) -> Option<String> {
+    if container.limits == Default::default() {
+        return None;
+    }
+    let missing = crate::diagnostics::doctor::platform::Platform::read_missing_controllers();
+    let health = weft_model::object::NodeHealth {
+        missing_controllers: missing.into_iter().map(str::to_owned).collect(),
+        ..Default::default()
+    };
+    let controller = health.ignored_limit(container)?;
+    Some(format!("the {controller} limit is not applied: the kernel lacks that cgroup controller"))
 }

@@ -1,7 +1,7 @@
 //! The counts and the last requests of this node's edge.
 
 use tonic::Status;
-use weft_edge::{BUCKETS, Client, ClientError, Counts, Selection};
+use weft_edge::{BUCKETS, Client, ClientError, Counts, Entry, Probe, Selection};
 use weft_model::error::chain;
 use weft_proto::{convert::value, v1};
 
@@ -10,6 +10,8 @@ pub(super) async fn stats(edge: &Client) -> Result<v1::EdgeStatsResponse, Status
         let recent = counts(&it.recent);
         let stats = v1::RouteStats {
             recent: Some(recent),
+            abandoned: it.recent.abandoned,
+            waiting: it.waiting,
             requests_per_second: recent.requests as f64 / it.span.as_secs_f64().max(1.0),
             times: BUCKETS.into_iter().zip(it.recent.times).collect(),
             total: Some(counts(&it.total)),
@@ -37,8 +39,21 @@ pub(super) async fn logs(
         after: request.since.and_then(|time| time.try_into().ok()),
         min_status: request.min_status.try_into().unwrap_or(u16::MAX),
         tail: request.tail as usize,
+        sample: request.sample,
     };
-    let requests = edge.requests(wanted).await.map_err(unavailable)?.into_iter().rev().map(|it| {
+    edge.requests(wanted).await.map(to_wire).map_err(unavailable)
+}
+
+pub(super) async fn probe(
+    edge: &Client,
+    request: v1::EdgeProbeRequest,
+) -> Result<v1::RouteLogsResponse, Status> {
+    let v1::EdgeProbeRequest { route, tasks } = request;
+    edge.probe(Probe { route, tasks }).await.map(to_wire).map_err(unavailable)
+}
+
+fn to_wire(entries: Vec<Entry>) -> v1::RouteLogsResponse {
+    let requests = entries.into_iter().rev().map(|it| {
         let (method, path) = it.line.split_once(' ').unwrap_or_default();
         v1::RoutedRequest {
             time: Some(it.time.into()),
@@ -52,7 +67,7 @@ pub(super) async fn logs(
             task: it.task.unwrap_or_default(),
         }
     });
-    Ok(v1::RouteLogsResponse { requests: requests.collect(), ..Default::default() })
+    v1::RouteLogsResponse { requests: requests.collect(), ..Default::default() }
 }
 
 fn unavailable(error: ClientError) -> Status {

@@ -5,78 +5,83 @@ use std::time::Duration;
 use weft_client::Client;
 use weft_docker_types::text::escape::one_line;
 use weft_model::stack::{self, Condition};
-use weft_operations::routes::is_failing;
-use weft_proto::{
-    convert::route::JUDGED_FROM,
-    v1::{self, UpdateState},
-};
+use weft_operations::problems::{self, is_present};
+use weft_proto::v1::{self, Severity, UpdateState};
 
 use super::track::Tracker;
 use crate::{
     commands::{Context, notices::warn},
-    error::Result,
+    error::{CliError, Result},
 };
 
 const LAST_LINES: u64 = 10;
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Warns of updated services that answer with errors, or whose answers could not be judged.
-pub(super) async fn warn_of_errors(
-    client: &Client,
-    converged: impl Iterator<Item = &Tracker>,
-    context: &mut Context<'_>,
-) -> Result {
-    let updated = converged.filter(|it| it.has_ended_in(UpdateState::Completed));
-    let mut specs = Vec::from_iter(updated.filter_map(|it| it.service().spec.as_ref()));
-    specs.retain(|spec| !spec.routes.is_empty() || spec.max_error_ratio.is_some());
-    if specs.is_empty() {
-        return Ok(());
-    }
-    // The update has succeeded, whatever becomes of these questions.
-    let (Ok(listed), Ok(services)) =
-        (client.routes().list(v1::ListRoutesRequest { stats: true }).await, services(client).await)
-    else {
-        return Ok(());
-    };
-    for spec in specs {
-        let (name, mut counts) = (&spec.name, v1::RequestCounts::default());
-        let is_in_stack = |other: &String| {
-            let own = stack::name(&spec.labels);
-            own.is_some()
-                && services
-                    .iter()
-                    .flat_map(|it| &it.spec)
-                    .any(|it| it.name == *other && stack::name(&it.labels) == own)
-        };
-        for (route, stats) in
-            listed.get_ref().routes.iter().filter_map(|it| Some((it, it.stats.as_ref()?)))
-        {
-            if route.service == *name {
-                stats.tasks.values().for_each(|it| counts += *it);
-            } else if spec.routes.is_empty() && is_in_stack(&route.service) {
-                counts.requests += stats.recent.unwrap_or_default().requests;
-            }
-        }
-        let v1::RequestCounts { requests, errors, .. } = counts;
-        if is_failing(&counts) {
-            warn(
-                &format!(
-                    "{name} has answered {errors} of {requests} requests with 5xx; to return: weft service rollback {name}"
-                ),
-                context,
-            )?;
-        } else if spec.max_error_ratio.is_some() && requests < JUDGED_FROM {
-            warn(
-                &format!("{name} had {requests} requests, too few to judge its release"),
-                context,
-            )?;
-        }
-    }
-    Ok(())
-}
+/// Time for which an outage must outlast a release. The failures of the one before count for 15 s.
+const OUTAGE_LASTS: Duration = Duration::from_secs(18);
+const POLL: Duration = Duration::from_millis(500);
 
-async fn services(client: &Client) -> Result<Vec<v1::Service>> {
-    Ok(weft_client::pages!(client, "service ls", services, v1::ListServicesRequest::default())?)
+/// Warns of the leader's problems with services that have converged. Returns an error for the outage of
+/// one whose releases are judged.
+pub(super) async fn outage(
+    client: &Client,
+    converged: &[&Tracker],
+    context: &mut Context<'_>,
+) -> Result<Option<CliError>> {
+    let ids = |is_selected: fn(&Tracker, &v1::ServiceSpec) -> bool| {
+        let selected = converged.iter().filter(|tracker| {
+            tracker.service().spec.as_ref().is_some_and(|spec| is_selected(tracker, spec))
+        });
+        Vec::from_iter(selected.map(|tracker| tracker.target().id().to_owned()))
+    };
+    // A new site may need its first migration, and a rollback is the best that can be done.
+    let judged = ids(|tracker, spec| {
+        spec.max_error_ratio.is_some()
+            && !tracker.target().is_new
+            && !tracker.has_ended_in(UpdateState::RollbackCompleted)
+    });
+    let watched = ids(|_, spec| {
+        !spec.routes.is_empty()
+            || spec
+                .container
+                .iter()
+                .flat_map(|container| container.limits)
+                .any(|limits| limits != Default::default())
+    });
+    if watched.is_empty() {
+        return Ok(None);
+    }
+    let concerns = |problem: &v1::Problem, ids: &[String]| {
+        problem.object_ids.iter().any(|id| ids.contains(id))
+    };
+    let is_outage = |problem: &v1::Problem| {
+        problem.cause == "requests"
+            && problem.severity() == Severity::Critical
+            && concerns(problem, &judged)
+    };
+    let began = tokio::time::Instant::now();
+    let found = loop {
+        // The tasks have converged, whatever becomes of this question.
+        let found = problems::list(client, judged.clone()).await.unwrap_or_default();
+        if !found.iter().any(is_outage) || began.elapsed() > OUTAGE_LASTS {
+            break found;
+        }
+        tokio::time::sleep(POLL).await;
+    };
+    let mut error = None;
+    for problem in
+        found.into_iter().filter(|problem| is_present(problem) && concerns(problem, &watched))
+    {
+        if is_outage(&problem) && error.is_none() {
+            error = Some(
+                CliError::refused(format!("route {}", problem.name), problem.text)
+                    .or_hint(problem.hint),
+            );
+        } else if ["requests", "limits"].contains(&problem.cause.as_str()) {
+            warn(&format!("{}; see: {}", problem.text, problem.hint), context)?;
+        }
+    }
+    Ok(error)
 }
 
 /// Prints the last lines of the failed jobs that others wait for, and names the jobs whose work a

@@ -39,6 +39,8 @@ pub struct Target {
     /// Start time of the previous update, to ignore its status.
     old_update: Option<(i64, i32)>,
     is_unchanged: bool,
+    /// Whether the write has created the service.
+    pub(super) is_new: bool,
     /// Whether the write only adds replicas, so that it stops no task.
     only_adds: bool,
     goal: Goal,
@@ -58,7 +60,15 @@ impl Target {
         let only_adds = before.is_some_and(|it| {
             it.spec_version == service.spec_version && count(it) < count(&service)
         });
-        Self { service, version, old_update, is_unchanged, only_adds, goal }
+        Self {
+            service,
+            version,
+            old_update,
+            is_unchanged,
+            is_new: before.is_none(),
+            only_adds,
+            goal,
+        }
     }
 
     pub(super) fn is_unchanged(&self) -> bool {
@@ -356,6 +366,8 @@ impl Tracker {
         let updating = match (status.state.as_str(), self.target.goal) {
             _ if is_canary(&status) && !self.target.only_adds => return Verdict::Converged,
             _ if !ours => false,
+            // The tasks of the bad release get requests until they have stopped.
+            ("rollback_completed", Goal::Converge) if self.stopping().next().is_some() => true,
             ("paused" | "rollback_paused", _) | ("rollback_completed", Goal::Converge) => {
                 return failed(&update_text(&status), self.ps());
             }
@@ -505,6 +517,12 @@ impl Tracker {
                 update_text(status),
                 format!("weft service ps {name}; weft service rollback {name}"),
             );
+        }
+        if let Some(status) = status.filter(|_| {
+            self.target.goal == Goal::Converge
+                && self.has_ended_in(v1::UpdateState::RollbackCompleted)
+        }) {
+            return (update_text(status), self.ps());
         }
         if let Some(task) = self.current().find(|task| is_unready(task)) {
             let why = format!("{} keeps running, but is {}", task.name, reason(task));

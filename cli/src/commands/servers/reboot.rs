@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use weft_client::{Client, Error, call, once, request_id};
 use weft_install::{Server, health};
 use weft_operations::{
-    condition,
     objects::{Objects, service_name},
+    problems::is_present,
 };
 use weft_proto::v1::{self, Availability, TaskState};
 
@@ -110,9 +110,17 @@ fn is_marked(node: &v1::Node) -> bool {
 /// Jobs come and go by themselves.
 fn trouble(all: &Objects, service: &v1::Service) -> Option<Error> {
     let spec = service.spec.as_ref().filter(|it| !weft_docker_types::json::service::is_job(it))?;
-    let found = condition::of(service, &all.tasks_of(&service.id), jiff::Timestamp::now())?;
-    (found.severity != condition::Severity::Note || service.rebalancing)
-        .then(|| Error::refused(format!("service {}", spec.name), found.text).or_hint(found.hint))
+    // Waiting would not end the other causes.
+    let is_about_tasks =
+        |cause: &str| !["crashes", "limits", "recurring-readiness"].contains(&cause);
+    let found = all.problems_of(&service.id).find(|problem| {
+        problem.kind == "service"
+            && is_about_tasks(&problem.cause)
+            && (is_present(problem) || service.rebalancing)
+    })?;
+    let what = format!("service {}", spec.name);
+    let why = found.text.trim_start_matches(&format!("{what}: ")).to_owned();
+    Some(Error::refused(what, why).or_hint(found.hint.clone()))
 }
 
 impl Reboot<'_> {

@@ -64,7 +64,7 @@ pub const SERVICE_FLAGS: [&str; 2] = [
     --update-order=start-first --update-failure-action=continue
     --rollback-parallelism=5 --rollback-delay=6s --rollback-monitor=7s
     --rollback-max-failure-ratio=0.5 --rollback-order=start-first --rollback-failure-action=continue",
-    "--name=job --mode=replicated-job --replicas=5 --max-concurrent=2
+    "--name=job --mode=replicated-job --replicas=5 --max-concurrent=2 --job-timeout=90s
     --schedule=@daily --time-zone=Europe/Berlin
     --mount=src=cache,dst=/cache,volume-nocopy --mount=type=tmpfs,dst=/tmp,ro",
 ];
@@ -132,7 +132,7 @@ services:
     x-weft-audit: true
     x-weft-readiness: true
     x-weft-routes:
-      - {name: a.example.com/api, port: 80, certificate: key, allow: 192.0.2.0/24, basic-auth: key}
+      - {name: a.example.com/api, port: 80, certificate: key, allow: 192.0.2.0/24, basic-auth: key, timeout: 45s}
       - {name: b.example.com, port: 81, tls: false, redirect: a.example.com}
     deploy:
       labels: [tier=front]
@@ -155,6 +155,7 @@ services:
     volumes: ['cache:/cache:nocopy']
     tmpfs: ['/tmp:ro']
     x-weft-max-concurrent: 2
+    x-weft-job-timeout: 90s
     deploy: {mode: replicated-job, replicas: 5}
     x-weft-time-zone: Europe/Berlin
     x-weft-schedule: '@daily'
@@ -369,6 +370,7 @@ pub fn services() -> [v1::ServiceSpec; 2] {
                 redirect: String::new(),
                 allow: list("192.0.2.0/24"),
                 basic_auth: "key".into(),
+                timeout: Some(std::time::Duration::from_secs(45).try_into().unwrap()),
             },
             v1::RouteSpec {
                 name: "b.example.com".into(),
@@ -378,6 +380,7 @@ pub fn services() -> [v1::ServiceSpec; 2] {
                 redirect: "a.example.com".into(),
                 allow: Vec::new(),
                 basic_auth: String::new(),
+                timeout: None,
             },
         ],
         named_ports: vec![v1::NamedPort {
@@ -388,6 +391,7 @@ pub fn services() -> [v1::ServiceSpec; 2] {
         }],
         prefer_near: "node.labels.zone".into(),
         max_error_ratio: Some(0.25),
+        job_timeout: None,
         readiness: Some(true),
         in_project: false,
         rules: Some(v1::NetworkRules {
@@ -420,6 +424,7 @@ pub fn services() -> [v1::ServiceSpec; 2] {
         v1::ServiceSpec {
             name: "job".into(),
             container: second,
+            job_timeout: Some(std::time::Duration::from_secs(90).try_into().unwrap()),
             mode,
             schedule,
             ..Default::default()

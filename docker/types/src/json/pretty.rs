@@ -71,6 +71,7 @@ pub fn service(service: &v1::Service) -> String {
     }
     service.stuck.iter().for_each(|stuck| page.line("Stuck:\t", &stuck.reason));
     page.span("Drain Timeout:", spec.drain_timeout);
+    page.span("Job Timeout:", spec.job_timeout);
     for warning in service.warnings.iter().cloned().chain(unused_log::of(&spec).warnings()) {
         page.line("Warning:", warning);
     }

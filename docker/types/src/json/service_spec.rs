@@ -23,6 +23,7 @@ objects! {
         "Mode" mode: ServiceMode,
         "Schedule" schedule: Option<Schedule> [omitempty unsupported],
         "MaxErrorRatio" max_error_ratio: Option<f64> [omitempty unsupported],
+        "JobTimeout" job_timeout: Option<u64> [omitempty unsupported],
         "Readiness" readiness: Option<bool> [omitempty unsupported],
         "Rules" rules: Option<Rules> [omitempty unsupported],
         "EndpointSpec" endpoint: EndpointSpec,
@@ -99,6 +100,7 @@ impl ServiceSpec {
             // `weft route inspect` shows these.
             routes: _,
             max_error_ratio,
+            job_timeout,
             readiness,
             in_project,
             rules,
@@ -119,6 +121,7 @@ impl ServiceSpec {
                 })
             }),
             max_error_ratio: max_error_ratio.and_then(|it| view.own(it)),
+            job_timeout: job_timeout.and_then(|span| view.own(nanoseconds(Some(span)))),
             readiness: view.own(true).filter(|_| readiness.unwrap_or(*in_project)),
             endpoint: EndpointSpec::new(spec, view),
             update: update.map(UpdateConfig::new),
@@ -141,6 +144,7 @@ impl ServiceSpec {
             networks,
             schedule: _,
             max_error_ratio: _,
+            job_timeout: _,
             readiness: _,
             rules: _,
         } = self;

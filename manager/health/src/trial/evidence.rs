@@ -3,7 +3,10 @@
 //! Each short period is compared by itself (the test of Mantel and Haenszel). In sums over the whole
 //! update, a fault that begins late would count mostly against the new tasks.
 
-use weft_proto::{convert::route::JUDGED_FROM, v1::RequestCounts as Counts};
+use weft_proto::v1::RequestCounts as Counts;
+
+/// Number of requests from which a release is judged by its share of errors.
+const JUDGED_FROM: u64 = 20;
 
 const ERRORS_MIN: u64 = 5;
 /// Number of requests on each side that ends a period.
@@ -14,8 +17,8 @@ const DEVIATIONS: f64 = 4.5;
 
 #[derive(Default)]
 pub(super) struct Evidence {
-    /// The answers in the minute before the first new task.
-    baseline: Option<Counts>,
+    /// The last answers before the first new task.
+    baseline: Counts,
     /// The new and the old tasks in the open period.
     period: [Counts; 2],
     /// The old tasks in the last period.
@@ -34,19 +37,9 @@ struct Comparison {
     weight: f64,
 }
 
-pub(super) fn without(all: Counts, part: Counts) -> Option<Counts> {
-    let (requests, errors) =
-        (all.requests.checked_sub(part.requests)?, all.errors.checked_sub(part.errors)?);
-    Some(Counts { requests, errors, client_errors: 0 })
-}
-
 impl Evidence {
-    pub(super) fn has_baseline(&self) -> bool {
-        self.baseline.is_some()
-    }
-
-    pub(super) fn set_baseline(&mut self, recent: Counts, of_new_tasks: Counts) {
-        self.baseline = Some(without(recent, of_new_tasks).unwrap_or_default());
+    pub(super) fn add_baseline(&mut self, old: Counts) {
+        self.baseline += old;
     }
 
     pub(super) fn add_side_by_side(&mut self, new: Counts, old: Counts) {
@@ -68,7 +61,7 @@ impl Evidence {
 
     /// Returns the figures of a release whose share of errors is higher by more than `limit`.
     pub(super) fn verdict(&self, limit: f64) -> Option<String> {
-        let earlier = [self.latest, self.period[1], self.baseline.unwrap_or_default()].into_iter();
+        let earlier = [self.latest, self.period[1], self.baseline].into_iter();
         let worst = earlier.max_by(|a, b| a.error_ratio().total_cmp(&b.error_ratio()))?;
         // A site that had no errors, or no visitors, is taken to have worked.
         let requests =
@@ -79,7 +72,7 @@ impl Evidence {
         let Comparison { new, old, .. } =
             [&self.side_by_side, &over_time].into_iter().find(|it| it.exceeds(limit))?;
         Some(format!(
-            "the new release answered {} of {} requests with 5xx, the old one {} of {}",
+            "the new release failed {} of {} requests, the old one {} of {}",
             new.errors, new.requests, old.errors, old.requests
         ))
     }
@@ -119,7 +112,7 @@ mod tests {
             let errors = (0..requests).filter(|_| random.random_bool(chance)).count() as u64;
             Counts { requests, errors, client_errors: 0 }
         };
-        evidence.set_baseline(answers(2880, errors(0)[1]), Counts::default());
+        evidence.add_baseline(answers(2880, errors(0)[1]));
         (0..160).find(|look| {
             let (tasks, [new, old]) = (1 + look / 40, errors(*look));
             match answers(6 * tasks, new) {

@@ -63,10 +63,15 @@ pub(super) fn releases<'a>(state: &'a State, stack: &str) -> Result<&'a [StackRe
 
 pub(super) fn to_wire(state: &State, stack: &str) -> Result<Vec<v1::StackRelease>, Status> {
     let all = releases(state, stack)?;
+    let has_failed = progress(state, stack) == Some(Progress::Failed);
+    let restored = all[..all.len() - 1]
+        .iter()
+        .rposition(|release| has_failed && !release.failed && runs(state, release));
     let one = |(at, release): (usize, &StackRelease)| {
         let word = match (at + 1 == all.len())
             .then(|| progress(state, stack).unwrap_or(Progress::Current))
         {
+            None if restored == Some(at) => "current",
             None if !release.failed => "replaced",
             None | Some(Progress::Failed) => "failed",
             Some(Progress::Updating) => "updating",
@@ -125,21 +130,39 @@ impl Draft {
                 self.changes.iter_mut().for_each(|change| note_undone(change, last, &objects));
             } else if has_changes && before.stack_services(stack).next().is_some() {
                 // The first deployment after an upgrade can be rolled back, too.
-                self.commands.insert(0, record(&before, stack, None));
+                self.commands.insert(0, self.record(&before, stack, None));
             }
             if has_changes || last.is_some_and(|it| it.objects != objects) {
-                self.apply_silently(record(&before, stack, None))?;
+                self.apply_silently(self.record(&before, stack, None))?;
             }
         }
         Ok(())
     }
+    /// Returns the command that follows the changes to `before`.
+    pub(super) fn record(&self, before: &State, stack: &str, restores: Option<u64>) -> Command {
+        let has_failed = match progress(before, stack) {
+            None | Some(Progress::Current) => false,
+            // A release that was given up halfway is no place to return to.
+            Some(Progress::Paused | Progress::Updating) => {
+                !before.stack_releases(stack).last().is_some_and(|last| runs(&self.state, last))
+            }
+            Some(Progress::Failed) => true,
+        };
+        let after_failure = has_failed
+            || before.stack_services(stack).any(|service| self.broken.contains(&service.id));
+        Command::RecordRelease { stack: stack.to_owned(), after_failure, restores }
+    }
 }
 
-/// Returns the command that follows the changes to `before`.
-pub(super) fn record(before: &State, stack: &str, restores: Option<u64>) -> Command {
-    // A release that was given up halfway is no place to return to.
-    let after_failure = progress(before, stack).is_some_and(|it| it != Progress::Current);
-    Command::RecordRelease { stack: stack.to_owned(), after_failure, restores }
+/// Returns whether the services have the tasks of a release. No rollback undoes a step.
+fn runs(state: &State, release: &StackRelease) -> bool {
+    release.services.iter().all(|spec| {
+        state.service_named(&spec.name).is_some_and(|service| {
+            spec.makes_same_tasks(&service.spec)
+                || spec.mode.is_job()
+                || hold::is_awaited(state, service)
+        })
+    })
 }
 
 /// Adds the changes by hand that no spec of a service records.

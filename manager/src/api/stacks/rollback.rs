@@ -71,7 +71,7 @@ impl Draft {
             kept.extend(notices::of_service(&self.state, service));
         }
         if !self.commands.is_empty() || before.stack_releases(stack).last() != Some(release) {
-            self.apply_silently(history::record(&before, stack, Some(release.number)))?;
+            self.apply_silently(self.record(&before, stack, Some(release.number)))?;
         }
         let notices = before.stack_services(stack).filter_map(|service| {
             let name = &service.spec.name;

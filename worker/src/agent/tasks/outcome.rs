@@ -40,6 +40,11 @@ impl TaskOutcome {
         Self { error: error.to_owned(), ..Self::shutdown() }
     }
 
+    /// Returns the result of a task that no fault of its own has kept from starting.
+    pub(super) fn unfit_node(reason: &str) -> Self {
+        Self { error: format!("its node cannot start tasks: {reason}"), ..Self::shutdown() }
+    }
+
     /// Returns the result of a task whose container has ended. `memory` is its limit in bytes.
     pub(super) fn of(exit: &Exit, was_wanted: bool, memory: Option<u64>) -> Self {
         let end = match (was_wanted, exit.code, &exit.error) {

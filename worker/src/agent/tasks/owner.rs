@@ -11,7 +11,12 @@ use weft_model::{
 };
 use weft_worker_runtime::{Exit, Found, Image, NetNamespace, Phase, chain, volumes};
 
-use super::{make, outcome::TaskOutcome, secrets, traffic, unhealthy};
+use super::{
+    make,
+    outcome::TaskOutcome,
+    secrets, traffic, unhealthy,
+    waits::{self, RunTime},
+};
 use crate::containers::driver::{Abort, ContainerDriver, Launch, Owner, RETRY, Verdict};
 use crate::images::{self, Prepared};
 use crate::network::desired::{AssignmentIndex, LocalSandbox};
@@ -24,6 +29,8 @@ use crate::{
 
 /// Time for the client of a one-off command to attach.
 const CLIENT_WITHIN: Duration = Duration::from_secs(30);
+/// Time for the managers to learn that this node can start no task, before they place the next one.
+const UNFIT_PAUSE: Duration = Duration::from_secs(3);
 const NO_CLIENT: &str = "the client of the command has gone";
 
 type Wanted = watch::Receiver<Option<Arc<Task>>>;
@@ -66,6 +73,7 @@ pub(super) async fn run(
                 is_unready: false,
                 needs_client: false,
                 stopped: None,
+                run_time: None,
             };
             let mut end = owner.run(found).await;
             if driver.context.runtime.embedded().is_some_and(|it| it.was_interrupted(&driver.id)) {
@@ -103,6 +111,8 @@ struct TaskOwner<'a> {
     needs_client: bool,
     /// Result of a task that did not end by itself.
     stopped: Option<TaskOutcome>,
+    /// Present from the start of the command until the decision to stop it.
+    run_time: Option<RunTime>,
 }
 
 impl TaskOwner<'_> {
@@ -139,6 +149,10 @@ impl TaskOwner<'_> {
             Ok(pid) => self.supervise(pid).await,
             Err(Abort::Cancelled) => TaskOutcome::shutdown(),
             Err(Abort::Failed { message, .. }) => {
+                if let Some(reason) = self.node_fault() {
+                    tokio::time::sleep(UNFIT_PAUSE).await;
+                    return TaskOutcome::unfit_node(&reason);
+                }
                 let exit_code = match runtime.status(&driver.id).await.map(|status| status.phase) {
                     Ok(Phase::Exited(exit)) => Some(exit.code),
                     _ => None,
@@ -146,6 +160,15 @@ impl TaskOwner<'_> {
                 TaskOutcome { exit_code, ..TaskOutcome::failed(message) }
             }
         }
+    }
+
+    fn node_fault(&self) -> Option<String> {
+        let directories = self.driver.context.runtime.embedded()?.directories();
+        directories.into_iter().find_map(crate::host::resources::start_error)
+    }
+
+    fn time_limit(&self) -> Option<Duration> {
+        self.wanted.borrow().as_ref()?.timeout
     }
 
     async fn await_client(&mut self) -> Result<(), Abort> {
@@ -226,6 +249,7 @@ impl TaskOwner<'_> {
 
     async fn supervise(&mut self, pid: i32) -> TaskOutcome {
         self.running.pid = u32::try_from(pid).unwrap_or(0);
+        self.run_time = Some(RunTime::of(&self.task));
         let runtime = &*self.driver.context.runtime;
         tokio::select! {
             () = traffic::wait_listening(runtime, &self.task, pid) => {}
@@ -306,6 +330,12 @@ impl Owner for TaskOwner<'_> {
         if !self.is_wanted() {
             return Err(Abort::Cancelled);
         }
+        if self.driver.context.runtime.embedded().is_some() {
+            // The managers record an error only with a new state.
+            let waiting = task_report(self.task.id, TaskState::Accepted, "accepted");
+            let tell = |error| report(self.reports, TaskReport { error, ..waiting.clone() });
+            waits::for_paths(&self.task, &mut self.wanted, tell).await?;
+        }
         self.inherit_image().await?;
         let prepared = self.merge_image().await?;
         self.volumes.extend(volumes::anonymous(&prepared.spec.mounts));
@@ -366,8 +396,10 @@ impl Owner for TaskOwner<'_> {
 
     async fn changed(&mut self) {
         let (clients, id) = (&self.driver.context.clients, self.task.id);
+        let limit = waits::for_limit(self.run_time, self.time_limit());
         tokio::select! {
             Ok(()) = self.wanted.changed() => {}
+            Some(()) = limit => {}
             () = clients.left(id), if self.needs_client => self.needs_client = false,
             else => std::future::pending().await,
         }
@@ -390,6 +422,9 @@ impl Owner for TaskOwner<'_> {
             context.health.note(self.task.id, health.clone());
         }
         let is_wanted = self.is_wanted();
+        let exceeded = self
+            .time_limit()
+            .filter(|limit| self.run_time.is_some_and(|time| time.left_of(*limit).is_zero()));
         self.stopped = Some(match health {
             _ if !is_wanted => {
                 let pid = self.running.pid.cast_signed();
@@ -397,6 +432,10 @@ impl Owner for TaskOwner<'_> {
                 weft_worker_runtime::failpoint::hold("task.stop").await;
                 TaskOutcome::shutdown()
             }
+            _ if exceeded.is_some() => TaskOutcome::failed(format!(
+                "task: timeout after {:?}",
+                exceeded.unwrap_or_default()
+            )),
             _ if self.task.container.one_off.is_some()
                 && self.task.container.detached.is_none()
                 && !context.clients.is_present(self.task.id) =>
@@ -426,6 +465,7 @@ impl Owner for TaskOwner<'_> {
                 return Verdict::Continue;
             }
         });
+        self.run_time = None;
         Verdict::Stop { grace: self.task.container.stop_grace, kill: false }
     }
 }

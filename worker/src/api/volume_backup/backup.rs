@@ -168,7 +168,9 @@ impl Backup {
             self.summary.notices.push(format!("device nodes are left out: {skipped}"));
         }
         events::publish("volume", "backup", &self.volume.name, &[("driver", "local")]);
-        Ok(())
+        let state_dir = self.sources.state_dir.clone();
+        let name = self.volume.name.clone();
+        blocking(move || crate::host::backups::record(&state_dir, &name)).await
     }
 
     /// Runs blocking work, reports its progress, and cancels it if the client disconnects.

@@ -121,6 +121,8 @@ pub struct Daemon {
     pub held_back: Vec<&'static str>,
     /// Paths between any two nodes, with a hint and whether they have a detour; only on a manager.
     pub broken_paths: Vec<(String, String, bool)>,
+    /// The problems of `weft top` that no other check finds.
+    pub other_problems: Vec<AilingService>,
     pub helpers: Vec<crate::helper::Exposed>,
     pub firewall: Firewall,
     /// DNS servers for containers, and whether each has answered.

@@ -39,6 +39,17 @@ pub(super) fn examine(daemon: &Daemon) -> Vec<Finding> {
     }));
     findings.extend(tasks(daemon));
     findings.extend(routes(daemon));
+    findings.extend(daemon.other_problems.iter().map(|problem| match problem.is_fault {
+        true => {
+            Finding::problem("health", &problem.text, "the node gets no new tasks", &problem.hint)
+        }
+        false => Finding::warning(
+            "health",
+            &problem.text,
+            "it does harm unless somebody acts",
+            &problem.hint,
+        ),
+    }));
     if daemon.locked {
         findings.push(Finding::problem(
             "cluster",

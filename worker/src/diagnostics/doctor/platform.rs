@@ -34,7 +34,6 @@ impl Platform {
     pub fn read() -> Self {
         let release = nix::sys::utsname::uname().map(|names| names.release().to_owned());
         let status = fs::read_to_string("/proc/self/status").ok();
-        let mounts = fs::read_to_string("/proc/self/mounts");
         let is_root = nix::unistd::geteuid().is_root();
         Self {
             release: release.unwrap_or_default().to_string_lossy().into_owned(),
@@ -42,8 +41,15 @@ impl Platform {
             seccomp: status.is_none_or(|status| status.contains("\nSeccomp:")),
             apparmor: if is_root { AppArmor::prepare() } else { AppArmor::Off },
             in_user_namespace: weft_image::user_namespace::is_inside(),
-            missing_controllers: mounts.as_deref().map(missing_controllers).unwrap_or_default(),
+            missing_controllers: Self::read_missing_controllers(),
         }
+    }
+
+    pub fn read_missing_controllers() -> Vec<&'static str> {
+        fs::read_to_string("/proc/self/mounts")
+            .as_deref()
+            .map(missing_controllers)
+            .unwrap_or_default()
     }
 
     /// Logs the faults. None of them stops the daemon: networks work without these features, and

@@ -4,13 +4,13 @@ use std::{path::Path, time::Duration};
 
 use weft_edge::{BUCKETS, Client, RouteCounts};
 
-use super::family::{Family, Series, Unit, counters};
+use super::family::{Family, Series, Unit, counters, gauges};
 use crate::network::durations::Histogram;
 
 /// An edge that hangs must not fail the whole scrape.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-pub async fn families(run_dir: &Path) -> [Family; 2] {
+pub async fn families(run_dir: &Path) -> [Family; 4] {
     let asked = tokio::time::timeout(PATIENCE, Client::new(run_dir).counts()).await;
     let routes = asked.ok().and_then(Result::ok).unwrap_or_default();
     let requests = routes.iter().flat_map(|RouteCounts { route, total, .. }| {
@@ -27,6 +27,20 @@ pub async fn families(run_dir: &Path) -> [Family; 2] {
             "route_requests",
             "Requests to a route at this node, by class of status",
             requests,
+        ),
+        counters(
+            "route_abandoned_requests",
+            "Requests to a route whose clients left before the answer",
+            routes
+                .iter()
+                .map(|counts| (vec![("route", counts.route.clone())], counts.total.abandoned)),
+        ),
+        gauges(
+            "route_waiting_requests",
+            "Requests to a route that have been waiting for more than a second",
+            routes
+                .iter()
+                .map(|counts| (vec![("route", counts.route.clone())], counts.waiting as f64)),
         ),
         Family {
             name: "route_response",

@@ -46,6 +46,7 @@ impl AssignmentIndex<'_> {
                     task_ids,
                     guard,
                     location: route.location(),
+                    timeout: route.timeout,
                     redirect: route.tls != RouteTls::Off,
                 });
             }

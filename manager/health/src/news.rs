@@ -1,0 +1,271 @@
+//! Decides what a receiver of alerts has yet to hear.
+//!
+//! A problem is told when it has lasted, and again whenever it gets worse. Each of these messages is
+//! later resolved, but not while the object has another problem that is as bad.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use weft_model::{Time, team::AlertProgress};
+
+use crate::{Problem, Severity};
+
+/// Time without a problem after which it has ended. A task that crashes runs in between.
+const CALM: Duration = Duration::from_secs(15);
+/// Time at a lower severity after which the higher one has ended.
+const EASED: Duration = Duration::from_secs(90);
+/// Time for which a problem that was told must be worse.
+const WORSE: Duration = Duration::from_secs(10);
+/// The open problems must fit into one entry of the log.
+const OPEN_MAX: usize = 1_000;
+
+type Level = (Severity, u64);
+
+#[derive(Debug)]
+pub struct Item {
+    /// The same for a problem, for its end, and for a repetition of either.
+    pub id: String,
+    pub is_resolved: bool,
+    pub subject: String,
+    pub cause: String,
+    pub severity: Severity,
+    pub text: String,
+    pub hint: String,
+}
+
+/// The recent problems, by their keys.
+pub struct Observer {
+    began: Time,
+    seen: BTreeMap<String, Seen>,
+}
+
+struct Seen {
+    problem: Problem,
+    /// Since when it has been more than a note.
+    since: Time,
+    level_since: Time,
+    last: Time,
+}
+
+/// A key of [`AlertProgress::open`]. Those of release 0.4.0 have only the subject.
+pub struct Told<'a> {
+    pub subject: &'a str,
+    cause: &'a str,
+    level: Level,
+}
+
+impl<'a> Told<'a> {
+    pub fn parse(key: &'a str) -> Self {
+        let [extent, severity, cause, subject] = Vec::from_iter(key.rsplitn(4, '#'))[..] else {
+            return Self { subject: key, cause: "", level: (Severity::Warning, 0) };
+        };
+        let severity = if severity == word(Severity::Critical) {
+            Severity::Critical
+        } else {
+            Severity::Warning
+        };
+        Self { subject, cause, level: (severity, extent.parse().unwrap_or(0)) }
+    }
+
+    fn problem_key(&self) -> String {
+        format!("{}#{}", self.subject, self.cause)
+    }
+}
+
+pub fn word(severity: Severity) -> &'static str {
+    match severity {
+        Severity::Note => "note",
+        Severity::Unspecified | Severity::Unknown => "unknown",
+        Severity::Warning => "warning",
+        Severity::Critical => "critical",
+    }
+}
+
+fn level(problem: &Problem) -> Level {
+    (problem.severity, problem.extent)
+}
+
+fn item(key: &str, number: u64, text: String) -> Item {
+    let told = Told::parse(key);
+    Item {
+        id: format!("{number}/{key}"),
+        is_resolved: false,
+        subject: told.subject.to_owned(),
+        cause: told.cause.to_owned(),
+        severity: told.level.0,
+        text,
+        hint: String::new(),
+    }
+}
+
+impl Observer {
+    pub fn new(now: Time) -> Self {
+        Self { began: now, seen: BTreeMap::new() }
+    }
+
+    pub fn observe(&mut self, problems: Vec<Problem>, now: Time) {
+        for problem in problems {
+            let before =
+                self.seen.get(&problem.key()).filter(|seen| seen.problem.severity > Severity::Note);
+            let since = before.map_or(now, |seen| seen.since);
+            let level_since = before
+                .filter(|seen| level(&seen.problem) == level(&problem))
+                .map_or(now, |seen| seen.level_since);
+            self.seen.insert(problem.key(), Seen { problem, since, level_since, last: now });
+        }
+        self.seen.retain(|_, seen| now.since(seen.last) < CALM);
+    }
+
+    /// Returns the items of the next message, and advances `progress` by it.
+    pub fn news(&self, progress: &mut AlertProgress, now: Time) -> Vec<Item> {
+        let mut items = Vec::new();
+        progress.open.retain(|key, (number, text)| {
+            let has_ended = self.has_ended(&Told::parse(key), now);
+            items.extend(
+                has_ended.then(|| Item { is_resolved: true, ..item(key, *number, text.clone()) }),
+            );
+            !has_ended
+        });
+        let number = progress.sent + 1;
+        for problem in
+            self.due(progress, now).into_iter().take(OPEN_MAX.saturating_sub(progress.open.len()))
+        {
+            let key = format!("{}#{}#{}", problem.key(), word(problem.severity), problem.extent);
+            items.push(Item {
+                hint: problem.hint.clone(),
+                ..item(&key, number, problem.text.clone())
+            });
+            progress.open.insert(key, (number, format!("{:.250}", problem.text)));
+        }
+        progress.sent += u64::from(!items.is_empty());
+        items
+    }
+
+    fn has_ended(&self, told: &Told<'_>, now: Time) -> bool {
+        let prefix = format!("{}#", told.subject);
+        let mut of_subject =
+            self.seen.range(prefix.clone()..).take_while(|(key, _)| key.starts_with(&prefix));
+        // A new leader gives the nodes time, and does not see all problems at once.
+        now.since(self.began) >= CALM
+            && of_subject.all(|(_, Seen { problem, level_since, since, .. })| {
+                let is_milder = problem.severity < told.level.0;
+                if problem.cause == told.cause {
+                    is_milder && problem.needs_action() && now.since(*level_since) >= EASED
+                } else {
+                    // A warning that has been told speaks for itself.
+                    is_milder
+                        || !told.cause.is_empty()
+                            && problem.severity == Severity::Warning
+                            && now.since(*since) > problem.patience
+                }
+            })
+    }
+
+    fn due(&self, progress: &AlertProgress, now: Time) -> Vec<&Problem> {
+        let mut worst = BTreeMap::<String, Level>::new();
+        for told in progress.open.keys().map(|key| Told::parse(key)) {
+            let known = worst.entry(told.problem_key()).or_default();
+            *known = told.level.max(*known);
+        }
+        let untold = self.seen.iter().filter(|(key, seen)| {
+            let is_worse = |told: &Level| {
+                level(&seen.problem) > *told
+                    && now.since(seen.level_since) >= WORSE.min(seen.problem.patience)
+            };
+            seen.last == now && seen.problem.needs_action() && worst.get(*key).is_none_or(is_worse)
+        });
+        let mut untold = Vec::from_iter(untold.map(|(_, seen)| seen));
+        let has_lasted = |seen: &&Seen| now.since(seen.since) >= seen.problem.patience;
+        let is_sudden = |seen: &&Seen| (WORSE..=Problem::PATIENCE).contains(&seen.problem.patience);
+        let is_lost_node = |seen: &&Seen| seen.problem.cause == "away" && is_sudden(seen);
+        // What a dead node has caused goes into its message, whichever was seen first.
+        let with_node = untold.iter().any(is_lost_node)
+            && untold.iter().any(|seen| is_sudden(seen) && has_lasted(seen));
+        untold.retain(|seen| has_lasted(seen) || with_node && is_sudden(seen));
+        untold.sort_by_key(|seen| (!is_lost_node(seen), std::cmp::Reverse(seen.problem.severity)));
+        untold.into_iter().map(|seen| &seen.problem).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use Severity::{Critical, Note, Unknown, Warning};
+
+    use super::*;
+    use crate::Subject;
+
+    /// Plays one look every 5 s at the causes of one object, and returns the items with their seconds.
+    fn play(
+        progress: &mut AlertProgress,
+        causes: impl Fn(u64) -> &'static [(&'static str, Severity)],
+    ) -> Vec<String> {
+        let mut observer = Observer::new(Time(0));
+        let look = |second| {
+            let now = Time(second * 1000);
+            let problem = |(cause, severity): &(&str, Severity)| {
+                Subject::new("node", "a").problem(cause, *severity, String::new(), String::new())
+            };
+            observer.observe(causes(second).iter().map(problem).collect(), now);
+            observer.news(progress, now).into_iter().map(move |item| {
+                format!(
+                    "{second} {}{} {}",
+                    if item.is_resolved { "-" } else { "+" },
+                    item.cause,
+                    word(item.severity)
+                )
+            })
+        };
+        (0..400).step_by(5).flat_map(look).collect()
+    }
+
+    #[test]
+    fn dead_node_is_one_message_that_the_next_leader_ends() {
+        let mut progress = AlertProgress::default();
+        let both = &[("away", Critical), ("rules", Warning)];
+        let outage = play(&mut progress, |second| if second < 10 { &both[..1] } else { both });
+        assert_eq!(outage, ["30 +away critical", "30 +rules warning"]);
+        let later =
+            play(&mut progress, |second| if (10..50).contains(&second) { both } else { &[] });
+        assert_eq!(later, ["60 -away critical", "60 -rules warning"]);
+    }
+
+    #[test]
+    fn short_problem_is_silent_and_a_flapping_one_is_told_once() {
+        let told = play(&mut AlertProgress::default(), |second| match second {
+            _ if second.is_multiple_of(10) => &[("a", Warning)],
+            ..25 => &[("b", Warning)],
+            _ => &[],
+        });
+        assert_eq!(told, ["30 +a warning"]);
+    }
+
+    #[test]
+    fn each_worsening_is_told() {
+        let told = play(&mut AlertProgress::default(), |second| match second {
+            100..150 | 300.. => &[("a", Critical)],
+            _ => &[("a", Warning)],
+        });
+        assert_eq!(
+            told,
+            ["30 +a warning", "110 +a critical", "240 -a critical", "310 +a critical"]
+        );
+    }
+
+    #[test]
+    fn neither_silence_nor_another_outage_ends_a_problem() {
+        let told = play(&mut AlertProgress::default(), |second| match second {
+            ..50 => &[("a", Critical)],
+            50..200 => &[("a", Unknown)],
+            200..300 => &[("a", Note)],
+            _ => &[("b", Critical)],
+        });
+        assert_eq!(told, ["30 +a critical", "330 +b critical"]);
+    }
+
+    #[test]
+    fn alert_of_0_4_0_ends_with_the_problems_of_its_subject() {
+        let mut progress = AlertProgress::default();
+        progress.open.insert("node a".to_owned(), (1, String::new()));
+        let told = play(&mut progress, |second| if second < 100 { &[("a", Warning)] } else { &[] });
+        assert_eq!(told, ["30 +a warning", "110 - warning", "110 -a warning"]);
+    }
+}

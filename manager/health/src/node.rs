@@ -1,0 +1,111 @@
+//! Judges a node by its state and its own report.
+
+use weft_docker_types::json::node::state;
+use weft_model::{
+    Node, Time,
+    object::NodeHealth,
+    spec::{Availability, Role},
+};
+use weft_proto::convert;
+
+use crate::{Problem, Severity, Subject, problem::span};
+
+/// What the leader knows about a node besides the state.
+pub struct Standing {
+    /// Whether it is a manager that takes no part in decisions.
+    pub lacks_vote: bool,
+    /// Whether it has said that its daemon stops, as at a reboot.
+    pub has_announced_stop: bool,
+    pub is_store_full: bool,
+    /// The restrictions that it may not enforce.
+    pub unenforced: Option<String>,
+}
+
+pub fn judge(node: &Node, standing: &Standing, now: Time) -> Vec<Problem> {
+    let name = &node.description.hostname;
+    let subject = Subject::new("node", name).of(node.id);
+    let doctor = || format!("on {name}: weft doctor");
+    let is_full = node.description.disk_full || standing.is_store_full;
+    let mut problems = resources(&subject, &node.description.health, is_full);
+    let mut patience = Problem::PATIENCE;
+    if !node.in_touch() {
+        problems.iter_mut().for_each(|problem| problem.severity = Severity::Note);
+        let is_drained = node.spec.availability == Availability::Drain;
+        let is_planned = is_drained || standing.has_announced_stop;
+        let severity = match is_planned {
+            _ if node.left || is_drained && node.spec.role == Role::Worker => Severity::Note,
+            true => Severity::Warning,
+            false => Severity::Critical,
+        };
+        if is_planned {
+            patience = Problem::PLANNED;
+        }
+        let state = state(convert::node::state(node.state));
+        let text =
+            format!("{subject} is {state} for {}: {}", span(now.since(node.since)), node.message);
+        problems.insert(
+            0,
+            Problem {
+                patience,
+                may_recur: !is_planned,
+                ..subject.problem("away", severity, text, doctor())
+            },
+        );
+    } else if standing.lacks_vote {
+        problems.push(subject.problem(
+            "vote",
+            Severity::Warning,
+            format!("manager {name} does not vote"),
+            doctor(),
+        ));
+    }
+    if let Some(unenforced) = &standing.unenforced {
+        let text = format!("{subject} is behind; {unenforced}");
+        problems.push(Problem {
+            patience,
+            ..subject.problem("rules", Severity::Warning, text, doctor())
+        });
+    }
+    problems
+}
+
+/// Returns the problems in a node's own report.
+pub fn resources(node: &Subject, health: &NodeHealth, is_full: bool) -> Vec<Problem> {
+    let name = &node.name;
+    let mut problems = Vec::new();
+    if !health.start_error.is_empty() {
+        let text = format!("{node} cannot start tasks: {}", health.start_error);
+        problems.push(node.problem(
+            "start",
+            Severity::Critical,
+            text,
+            format!("on {name}: df; dmesg"),
+        ));
+    }
+    if is_full {
+        let hint = format!("weft --node {name} system df");
+        problems.push(node.problem(
+            "disk-space",
+            Severity::Critical,
+            format!("the disk of {node} is full"),
+            hint,
+        ));
+    }
+    for shortage in &health.shortages {
+        let cause = shortage.resource.replace(' ', "-");
+        if problems.iter().all(|problem| problem.cause != cause) {
+            let text = format!(
+                "{node} has used {} % or more of its {}",
+                shortage.percent, shortage.resource
+            );
+            let problem = node.problem(
+                &cause,
+                Severity::Warning,
+                text,
+                format!("on {name}: {}", shortage.hint),
+            );
+            problems.push(Problem { extent: shortage.percent.into(), ..problem });
+        }
+    }
+    problems
+}

@@ -1,0 +1,73 @@
+//! Days of a route, with a look every 5 seconds.
+
+use Severity::{Critical, Unknown, Warning};
+
+use super::*;
+use crate::request::example;
+
+/// Returns the severities that the route goes through in 5 minutes. Both functions get the second.
+fn play(
+    visitors: impl Fn(u64) -> Vec<Request>,
+    first_page: impl Fn(u64) -> u32,
+) -> Vec<Option<Severity>> {
+    let mut site = Site::default();
+    let mut severities = Vec::new();
+    for second in (0..300).step_by(5) {
+        let now = Time((100 + second) * 1000);
+        site.observe((second..second + 5).flat_map(&visitors).collect(), now);
+        if site.needs_probe(now) {
+            let status = first_page(second);
+            site.observe_probes(
+                &[example("probe", "/", status, if status == 499 { 4 } else { 0 })],
+                now,
+            );
+        }
+        severities.push(site.judge(1, now).map(|(severity, _)| severity));
+    }
+    severities.dedup();
+    severities
+}
+
+#[test]
+fn dead_site_stays_a_problem_without_visitors_until_a_probe_passes() {
+    for status in [500, 499] {
+        let visitor = |second| Vec::from_iter((second == 10).then(|| example("a", "/", status, 3)));
+        assert_eq!(play(visitor, |_| status), [None, Some(Critical)]);
+        assert_eq!(
+            play(visitor, |second| if second < 200 { status } else { 200 }),
+            [None, Some(Critical), None]
+        );
+    }
+}
+
+#[test]
+fn broken_page_is_unknown_without_visitors_until_one_succeeds() {
+    let visitor = |second| match second {
+        0 | 200 => vec![example("a", "/cart", 200, 0)],
+        10..40 => vec![example("a", "/cart", 500, 0)],
+        _ => Vec::new(),
+    };
+    assert_eq!(play(visitor, |_| 200), [None, Some(Critical), Some(Unknown), None]);
+}
+
+#[test]
+fn every_fifth_failure_is_one_warning() {
+    let visitor = |second| {
+        vec![example("a", "/cart", if second < 200 && second % 5 == 2 { 500 } else { 200 }, 0)]
+    };
+    assert_eq!(play(visitor, |_| 200), [None, Some(Warning), Some(Unknown), None]);
+}
+
+#[test]
+fn crawlers_and_long_polls_are_no_problem_even_if_the_first_page_always_fails() {
+    let visitors = |second| {
+        vec![
+            example("a", "/api", 200, 0),
+            example("crawler", &format!("/old/{second}"), 500, 0),
+            example("b", "/never", 499, 30),
+            example("c", "/poll", if second % 50 == 49 { 200 } else { 0 }, second % 50),
+        ]
+    };
+    assert_eq!(play(visitors, |_| 200), [None]);
+    assert_eq!(play(visitors, |_| 500), [None]);
+}

@@ -1,0 +1,145 @@
+//! `ProblemService`, and the one list of problems that alerts and metrics read too.
+
+use tonic::{Request, Response};
+use weft_manager_controller::volumes::forks;
+use weft_manager_health::{self as health, Problem, Severity, Subject, node::Standing};
+use weft_model::{State, Time, spec::Role};
+use weft_proto::v1::{self, problem_service_server::ProblemService};
+
+use super::{Answer, Api, guards, nodes, routes};
+use crate::{dispatcher::stopped::STOPPED, manager::Manager};
+
+/// Size of a typical report of a node.
+const REPORT_BYTES: u64 = 4096;
+const MINUTE_MILLIS: u64 = 60_000;
+
+#[tonic::async_trait]
+impl ProblemService for Api {
+    async fn list(
+        &self,
+        request: Request<v1::ListProblemsRequest>,
+    ) -> Answer<v1::ListProblemsResponse> {
+        let manager = self.manager()?;
+        let visible = manager.current().await?;
+        let asked = &request.get_ref().probe_services;
+        manager.core.read_requests().await;
+        manager
+            .core
+            .probe_routes(|service, _| {
+                visible.service(service.id).is_some() && asked.contains(&service.id.to_string())
+            })
+            .await;
+        let mut problems = all(&manager);
+        if manager.grant().is_some() {
+            problems.retain(|problem| is_for_user(problem, &visible));
+        }
+        Ok(Response::new(v1::ListProblemsResponse {
+            problems: problems.into_iter().map(Problem::into_wire).collect(),
+        }))
+    }
+}
+
+/// Some problems name the objects of other stacks.
+fn is_for_user(problem: &Problem, visible: &State) -> bool {
+    let mut services =
+        problem.subject.ids.iter().filter_map(|id| visible.service(id.parse().ok()?));
+    match problem.subject.kind {
+        "node" => problem.cause != "rules" && !problem.cause.starts_with("copy-"),
+        "path" | "cluster" => true,
+        "hazard" => services
+            .flat_map(|service| visible.hazards(service))
+            .any(|(text, _)| text == problem.text),
+        _ => services.next().is_some(),
+    }
+}
+
+/// Returns the problems and notes of the cluster. Only the leader knows those of requests and votes.
+pub fn all(manager: &Manager) -> Vec<Problem> {
+    let mut memory = manager.core.health.memory();
+    let state = manager.core.store.view();
+    let now = manager.core.clock.now();
+    let mut problems = of_nodes(manager, &state, now);
+    problems.extend(memory.services.review(&state, now).cloned());
+    problems.extend(health::paths::judge(&state));
+    problems.extend(health::expiry::judge(&state, now));
+    let version = (state.revision(), now.0 / MINUTE_MILLIS);
+    if memory.slow_for != version {
+        memory.slow = of_certificates_and_volumes(&state, now);
+        memory.slow_for = version;
+    }
+    problems.extend_from_slice(&memory.slow);
+    for receiver in state.alerts().filter(|receiver| !receiver.progress.error.is_empty()) {
+        let subject = Subject::new("alert", &receiver.name);
+        let text = format!("{subject} is not delivered: {}", receiver.progress.error);
+        problems.push(subject.problem(
+            "delivery",
+            Severity::Warning,
+            text,
+            format!("weft alert test {}", receiver.name),
+        ));
+    }
+    if manager.is_leader() {
+        problems.extend(memory.request_problems(&state, now));
+        let recurring = memory.recurrence.review(&problems, now);
+        problems.extend(recurring.into_iter().filter(|problem| exists(&state, &problem.subject)));
+    }
+    problems.sort_by_cached_key(|problem| {
+        (problem.subject.kind != "node", problem.subject.name.clone())
+    });
+    problems
+}
+
+fn exists(state: &State, subject: &Subject) -> bool {
+    subject.ids.iter().all(|id| {
+        id.parse().is_ok_and(|id| state.node(id).is_some())
+            || id.parse().is_ok_and(|id| state.service(id).is_some())
+    })
+}
+
+fn of_nodes(manager: &Manager, state: &State, now: Time) -> Vec<Problem> {
+    let status = manager.store().status();
+    let mut problems = Vec::new();
+    for node in state.nodes() {
+        let as_manager =
+            (node.spec.role == Role::Manager).then(|| nodes::as_manager(node, &status));
+        let standing = Standing {
+            lacks_vote: as_manager
+                .is_some_and(|own| !own.voter || own.reachability() != v1::Reachability::Reachable),
+            has_announced_stop: node.message == STOPPED,
+            is_store_full: status.short_of_room.contains(&node.number),
+            unenforced: guards::unenforced(manager, state, node),
+        };
+        problems.extend(health::node::judge(node, &standing, now));
+    }
+    if !status.short_of_room.is_empty() && !manager.store().fits_reserve(REPORT_BYTES) {
+        let text = "the managers have no disk space to record changes, so the states of nodes and tasks are unknown";
+        problems.push(Subject::new("cluster", "state").problem(
+            "disk-space",
+            Severity::Critical,
+            text.to_owned(),
+            "on each manager: weft system df; weft rm -f CONTAINER".to_owned(),
+        ));
+    }
+    problems
+}
+
+fn of_certificates_and_volumes(state: &State, now: Time) -> Vec<Problem> {
+    let of_routes = routes::all(state, now).into_iter().filter_map(|route| {
+        let problem = health::certificate::judge(&route, health::timestamp(now))?;
+        Some(Problem {
+            subject: problem.subject.of(state.service_named(&route.service)?.id),
+            ..problem
+        })
+    });
+    let of_volumes = forks::all(state).into_iter().filter_map(|fork| {
+        let subject =
+            Subject::new("node", &state.node(fork.node)?.description.hostname).of(fork.node);
+        Some(subject.problem(
+            &format!("copy-{}", fork.volume),
+            Severity::Warning,
+            fork.text,
+            fork.hint,
+        ))
+    });
+    of_routes.chain(of_volumes).collect()
+}

@@ -1,0 +1,47 @@
+//! What a manager remembers for its judgement of the cluster.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Mutex, MutexGuard, PoisonError},
+};
+
+use arc_swap::ArcSwap;
+use weft_manager_controller::clearance::Clearances;
+use weft_manager_health::{Problem, recurrence::Recurrence, services::Services, site::Site};
+use weft_model::{NodeId, Time};
+
+use super::requests::Reader;
+
+#[derive(Default)]
+pub(crate) struct Health {
+    pub clearances: ArcSwap<Clearances>,
+    /// Held while the edges are asked, so that no request is read twice.
+    pub reader: tokio::sync::Mutex<Reader>,
+    memory: Mutex<Memory>,
+}
+
+#[derive(Default)]
+pub(crate) struct Memory {
+    pub services: Services,
+    pub recurrence: Recurrence,
+    /// By the name of the route.
+    pub sites: BTreeMap<String, Site>,
+    /// Since when each edge has not answered.
+    pub silent_edges: BTreeMap<NodeId, Time>,
+    /// The problems that are costly to find, and the revision and minute for which they hold.
+    pub slow: Vec<Problem>,
+    pub slow_for: (u64, u64),
+}
+
+impl Health {
+    pub fn memory(&self) -> MutexGuard<'_, Memory> {
+        self.memory.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Forgets what an earlier term has learned.
+    pub async fn reset(&self) {
+        *self.reader.lock().await = Reader::default();
+        *self.memory() = Memory::default();
+        self.clearances.store(Default::default());
+    }
+}

@@ -1,0 +1,46 @@
+//! What a node reports about its own resources.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use crate::{spec::ContainerSpec, time::Time};
+
+/// Each change is an entry of the log, so it has thresholds and no measurements.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NodeHealth {
+    /// Why no container can start; empty if one can.
+    pub start_error: String,
+    pub shortages: Vec<Shortage>,
+    /// The cgroup controllers that the kernel lacks.
+    pub missing_controllers: BTreeSet<String>,
+    /// Times of the recent backups that this node has made, by volume or [`Self::CLUSTER_STATE`].
+    pub backups: BTreeMap<String, Vec<Time>>,
+}
+
+/// A resource that is nearly used up.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Shortage {
+    /// Such as `disk space`.
+    pub resource: String,
+    /// The highest threshold that its use has reached.
+    pub percent: u32,
+    /// A command for the node.
+    pub hint: String,
+}
+
+impl NodeHealth {
+    /// Stands for the state of the cluster. No volume can have this name.
+    pub const CLUSTER_STATE: &str = "(cluster)";
+    pub const BACKUPS_KEPT: usize = 8;
+
+    /// Returns a missing controller that a limit of the container needs.
+    pub fn ignored_limit(&self, container: &ContainerSpec) -> Option<&'static str> {
+        let limits = container.limits;
+        [("memory", limits.memory > 0), ("cpu", limits.nano_cpus > 0), ("pids", limits.pids > 0)]
+            .into_iter()
+            .find(|(controller, is_set)| *is_set && self.missing_controllers.contains(*controller))
+            .map(|(controller, _)| controller)
+    }
+}
