@@ -24,6 +24,7 @@ parts=(
   'arm64 binary(vm) & test(arm64)'
   'wireguard binary(vm) & test(/wireguard|^relays::/)'
   'kernels binary(vm)'
+  'incidents binary(scenarios) & test(/^incidents::/)'
   'scenarios binary(scenarios)'
   'rest all()'
 )

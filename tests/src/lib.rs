@@ -23,6 +23,7 @@ pub use lab::{
     snapshot::Snapshot,
     teardown,
     wait::{eventually, stays},
+    webhook::{Alert, Webhook},
 };
 pub use weft_lab::{Cgroups, Nat};
 

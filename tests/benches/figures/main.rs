@@ -20,6 +20,7 @@ mod faults;
 mod figure;
 mod first_answer;
 mod flow;
+mod idle;
 mod image;
 mod images;
 mod labs;
@@ -45,7 +46,7 @@ mod volumes;
 use std::process::ExitCode;
 
 /// All figures by name.
-const FIGURES: [(&str, fn(&figure::Bench)); 31] = [
+const FIGURES: [(&str, fn(&figure::Bench)); 32] = [
     ("flow", flow::run),
     ("counting", counting::run),
     ("big-tcp", flow::big_tcp),
@@ -61,6 +62,7 @@ const FIGURES: [(&str, fn(&figure::Bench)); 31] = [
     ("workers", managers::workers),
     ("failover", managers::failover),
     ("stack", stack::run),
+    ("idle", idle::run),
     ("run", run::run),
     ("images", images::run),
     ("copies", volumes::copies),

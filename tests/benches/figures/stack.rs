@@ -32,7 +32,7 @@ pub fn run(bench: &Bench) {
         milliseconds(pid) - before
     };
     let [small, large] = [30, 300].map(|count| {
-        deploy(cluster, count);
+        deploy(cluster, count, |number| number % 2 + 1);
         (memory(), Sample::from_iter((0..UPDATES).map(update)))
     });
     let before = milliseconds(pid);
@@ -53,10 +53,10 @@ pub fn run(bench: &Bench) {
     bench.page.put_alone("stack", &rows);
 }
 
-fn deploy(cluster: &dyn Cluster, count: usize) {
+pub fn deploy(cluster: &dyn Cluster, count: usize, host_of: fn(usize) -> usize) {
     let (mut services, mut secrets) = (BTreeMap::new(), BTreeMap::new());
     for number in 0..count {
-        let (name, node) = (format!("s{number}"), format!("node.hostname==n{}", number % 2 + 1));
+        let (name, node) = (format!("s{number}"), format!("node.hostname==n{}", host_of(number)));
         let service = json!({
             "image": cluster.image(),
             "command": ["nc", "-l", "-p", "80"],

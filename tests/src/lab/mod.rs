@@ -26,6 +26,7 @@ pub mod teardown;
 mod upstream;
 mod vpn;
 pub mod wait;
+pub mod webhook;
 
 use std::{
     fs,

@@ -38,6 +38,7 @@ mod health;
 mod helpers;
 mod host_traffic;
 mod images;
+mod incidents;
 mod interop;
 mod lab;
 mod lab_command;

@@ -63,6 +63,7 @@ enum Verdict {
     MissingRight,
     LostAlert,
     UntoldFault,
+    UntoldLoss,
     NeedlessMove,
     /// A daemon, the command line or the lab has panicked.
     Panic,
@@ -81,7 +82,7 @@ impl fmt::Display for Failure {
 }
 
 /// Weft does not keep the rules behind these verdicts yet, so only a survey looks for them.
-const NOT_ENFORCED: [Verdict; 2] = [Verdict::UntoldFault, Verdict::NeedlessMove];
+const NOT_ENFORCED: [Verdict; 2] = [Verdict::UntoldLoss, Verdict::NeedlessMove];
 
 /// The settings and results that the scripts of one test share.
 #[derive(Clone, Default)]

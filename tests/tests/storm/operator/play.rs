@@ -9,7 +9,7 @@ use std::{
 use weft_tests::{TIMEOUT, eventually};
 
 use super::{
-    Failure, Judged, Run, Verdict, alerts,
+    Failure, Judged, Run, Verdict,
     faults::Harm,
     stack::{IMAGE, LEDGERS},
     typing::{Outcome, Typist},
@@ -85,7 +85,7 @@ impl World {
         for (n, invitation) in [2, 3].map(|n| (n, self.invitation(1, role(n)))) {
             insist(n, &format!("cluster join {}", invitation.expect("a join token")));
         }
-        insist(1, &format!("alert add receiver http://{}/", alerts::ADDRESS));
+        insist(1, &format!("alert add receiver http://{}/", weft_tests::Webhook::ADDRESS));
         let orders = [
             format!("service create --detach {}", self.stack.store()),
             "stack deploy -c stack.yml shop".to_owned(),

@@ -281,7 +281,10 @@ const NETWORKS: Lines = &[
         1,
         "weft policy create --network shop_default --from service=@web --to service=@db rule{|; weft policy rm rule}",
     ),
-    (1, "weft route create $wait --no-tls other.test @web:80{|; weft route rm other.test}"),
+    (
+        1,
+        "weft route create $wait --no-tls {|--timeout 30s} other.test @web:80{|; weft route rm other.test}",
+    ),
     (
         1,
         "weft device add --network shop_default --allow @web --endpoint 10.99.0.1 phone\

@@ -41,7 +41,7 @@ const KNOWN: [Known; 13] = [
     known("a user reads another stack's volume", Verdict::ForeignData, &[]),
     known("a site that hangs is healthy", Verdict::UntoldFault, &["Hanging"]),
     known("a node with a read-only disk is healthy", Verdict::UntoldFault, &["ReadOnly"]),
-    known("a lossy path is healthy", Verdict::UntoldFault, &["Lossy"]),
+    known("a lossy path is healthy", Verdict::UntoldLoss, &["Lossy"]),
     known("a reboot moves a database", Verdict::NeedlessMove, &["reboot"]),
 ];
 

@@ -13,7 +13,6 @@ use weft_tests::{ARCHITECTURE, Host, Lab, Output, Registry};
 
 use super::{
     Failure, Judged, Run,
-    alerts::Receiver,
     faults::Harm,
     guards::Guards,
     intent::Intent,
@@ -32,7 +31,7 @@ pub const ASK_SECONDS: u32 = 40;
 
 pub struct World {
     registry: Registry,
-    pub receiver: Receiver,
+    pub receiver: weft_tests::Webhook,
     /// A host outside of the cluster, for CI and for logins.
     pub laptop: Host,
     pub lab: Lab,
@@ -85,7 +84,7 @@ impl World {
             registry: lab.registry(5000),
             stack: Stack::new(lab.image(), witness.display().to_string()),
             witness: Witness::new(&witness),
-            receiver: Receiver::new(&lab),
+            receiver: weft_tests::Webhook::new(lab.outside_pid()),
             laptop: lab.more_hosts(100, 1).remove(0),
             lab,
             run,
