@@ -1,11 +1,17 @@
 //! This node's report about its resources.
 
-use std::{sync::Weak, time::Duration};
+use std::{path::PathBuf, sync::Weak, time::Duration};
 
-use weft_model::object::NodeHealth;
+use weft_model::{
+    Task,
+    object::NodeHealth,
+    spec::{Access, Mount},
+};
 use weft_worker::{
     diagnostics::doctor::platform::Platform,
-    host::{backups, resources},
+    host::{backups, mounted_disks, resources},
+    network::desired::AssignmentIndex,
+    runtime::ContainerId,
 };
 
 use super::Node;
@@ -20,11 +26,26 @@ impl Node {
         let reported =
             self.joined().map(|joined| joined.description.borrow().health.shortages.clone());
         let disks = [state_dir.as_path(), &state_dir.join("images"), &self.worker.volumes().disk()];
+        let (_, assignments) = self.worker.assigned().borrow().clone();
+        let tasks = Vec::from_iter(
+            AssignmentIndex::new(&assignments).tasks.into_values().filter(|task| task.is_live()),
+        );
+        let written = tasks
+            .iter()
+            .flat_map(|task| &task.container.mounts)
+            .filter_map(|mount| self.written_path(mount));
+        let mounted = mounted_disks::fullest(written.collect(), state_dir);
         NodeHealth {
             start_error: self.start_error(),
+            paused_tasks: tasks
+                .iter()
+                .filter(|task| self.is_paused(task))
+                .map(|task| task.id)
+                .collect(),
             shortages: resources::shortages(
                 &disks,
                 &self.settings.run_dir,
+                mounted,
                 &reported.unwrap_or_default(),
             ),
             missing_controllers: Platform::read_missing_controllers()
@@ -33,6 +54,23 @@ impl Node {
                 .collect(),
             backups: backups::read(state_dir),
         }
+    }
+
+    fn written_path(&self, mount: &Mount) -> Option<PathBuf> {
+        match mount {
+            Mount::Bind { source, access: Access::ReadWrite, .. } => Some(source.into()),
+            Mount::Volume { name, access: Access::ReadWrite, .. } => {
+                let volume = self.worker.volumes().get(name).ok()?;
+                Some(volume.options.get("device").map_or(volume.mountpoint, PathBuf::from))
+                    .filter(|path| path.is_absolute())
+            }
+            _ => None,
+        }
+    }
+
+    fn is_paused(&self, task: &Task) -> bool {
+        let Ok(id) = ContainerId::new(task.id.to_string()) else { return false };
+        self.worker.runtime().embedded().is_some_and(|runtime| runtime.is_paused(&id))
     }
 
     fn start_error(&self) -> String {

@@ -49,7 +49,7 @@ struct Seen {
 /// A key of [`AlertProgress::open`]. Those of release 0.4.0 have only the subject.
 pub struct Told<'a> {
     pub subject: &'a str,
-    cause: &'a str,
+    pub cause: &'a str,
     level: Level,
 }
 

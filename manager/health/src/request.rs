@@ -13,10 +13,12 @@ use weft_proto::convert::route::ABANDONED;
 const IMPATIENT: Duration = Duration::from_millis(900);
 /// Time after which a request that still waits has failed, if its page is usually quick.
 const OVERDUE: Duration = Duration::from_secs(10);
+/// Number of pages of a family that must fail, with no success in between, to show that all do.
+const FAMILY_FAILS: usize = 4;
 /// Most pages, and most observations, that are remembered.
 pub(crate) const KEPT: usize = 4096;
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Request {
     /// On the clock of the edge.
     pub time: Time,
@@ -63,6 +65,30 @@ impl Request {
         digest((&self.client, &self.page))
     }
 
+    /// Returns the page with `#` for its IDs, or else `*` for the last of several segments.
+    pub(crate) fn family(&self) -> String {
+        let mut segments = Vec::from_iter(self.page.split('/'));
+        for segment in segments[1..].iter_mut().filter(|segment| is_id(segment)) {
+            *segment = "#";
+        }
+        if !self.has_id()
+            && let [_, _, .., last] = &mut segments[..]
+        {
+            *last = "*";
+        }
+        segments.join("/")
+    }
+
+    pub(crate) fn has_id(&self) -> bool {
+        self.page.split('/').skip(1).any(is_id)
+    }
+
+    /// Returns a request to the page that a problem names, with [`Self::failure_text`] at its end.
+    pub(crate) fn named_in(text: &str) -> Option<Self> {
+        let (page, _) = text.rsplit_once(": ")?.1.rsplit_once(" gets ")?;
+        Some(Self { page: page.to_owned(), ..Self::default() })
+    }
+
     /// Says how it has failed.
     pub(crate) fn failure_text(&self) -> String {
         match self.status {
@@ -70,6 +96,10 @@ impl Request {
             _ => format!("{} gets no answer", self.page),
         }
     }
+}
+
+fn is_id(segment: &str) -> bool {
+    segment.bytes().any(|byte| byte.is_ascii_digit())
 }
 
 pub(crate) fn digest(value: impl Hash) -> u64 {
@@ -84,6 +114,15 @@ pub(crate) struct Experience {
     /// How long the answer of each page may take. It keeps a long poll from counting as a failure.
     pages: BTreeMap<u64, Duration>,
     observations: BTreeSet<u64>,
+    /// The clients of an API seldom ask for one path twice.
+    families: BTreeMap<u64, Family>,
+}
+
+#[derive(Default)]
+struct Family {
+    longest: Duration,
+    /// The pages that have failed since its last success.
+    failing: BTreeSet<u64>,
 }
 
 impl Experience {
@@ -92,41 +131,87 @@ impl Experience {
         let longest = self.pages.entry(page).or_default();
         *longest = answered.duration.max(longest.mul_f64(0.98));
         self.observations.insert(answered.observation());
+        if answered.status < 400 {
+            self.observations.insert(digest((&answered.client, answered.family())));
+            let family = self.families.entry(digest(answered.family())).or_default();
+            family.longest = answered.duration.max(family.longest.mul_f64(0.98));
+        }
         // The newest digest chooses the half to forget, so that no page is always the victim.
         if self.pages.len() > KEPT {
             self.pages.retain(|key, _| digest((key, page)).is_multiple_of(2));
+        }
+        if self.families.len() > KEPT {
+            self.families.retain(|key, _| digest((key, page)).is_multiple_of(2));
         }
         if self.observations.len() > KEPT {
             self.observations.retain(|key| digest((key, answered.observation())).is_multiple_of(2));
         }
     }
 
+    /// Follows the failures in a row of a family that has worked. Returns whether this may be one.
+    pub fn follow_family(&mut self, request: &Request) -> bool {
+        let Some(family) = self.families.get_mut(&digest(request.family())) else { return false };
+        let is_late = request.is_unanswered() && request.duration > family.longest.max(IMPATIENT);
+        let is_suspect = is_late || request.outcome() == Outcome::Error;
+        if request.is_answered() {
+            family.failing.clear();
+        } else if is_suspect && family.failing.len() < FAMILY_FAILS {
+            family.failing.insert(digest(&request.page));
+        }
+        is_suspect
+    }
+
+    fn failing_family(&self, request: &Request) -> Option<&Family> {
+        self.families
+            .get(&digest(request.family()))
+            .filter(|family| family.failing.len() >= FAMILY_FAILS)
+    }
+
+    /// Returns what has failed with a request: its page, or its whole family.
+    pub fn scope(&self, request: &Request) -> String {
+        let is_family =
+            self.failing_family(request).is_some() || request.has_id() && !self.knows_page(request);
+        if is_family { request.family() } else { request.page.clone() }
+    }
+
     /// Takes a wait as usual for its page.
     pub fn excuse(&mut self, unanswered: &Request) {
-        if let Some(longest) = self.pages.get_mut(&digest(&unanswered.page)) {
+        let of_family =
+            self.families.get_mut(&digest(unanswered.family())).map(|family| &mut family.longest);
+        for longest in self.pages.get_mut(&digest(&unanswered.page)).into_iter().chain(of_family) {
             *longest = (2 * unanswered.duration).max(*longest);
         }
     }
 
-    pub fn knows_page(&self, request: &Request) -> bool {
-        self.pages.contains_key(&digest(&request.page))
+    fn longest(&self, request: &Request) -> Option<Duration> {
+        self.pages
+            .get(&digest(&request.page))
+            .copied()
+            .or_else(|| Some(self.failing_family(request)?.longest))
     }
 
-    pub fn knows_client_on_page(&self, request: &Request) -> bool {
+    pub fn knows_page(&self, request: &Request) -> bool {
+        self.longest(request).is_some()
+    }
+
+    /// Returns whether the request would have worked before, so that each repetition is evidence.
+    pub fn vouches_for(&self, request: &Request) -> bool {
         self.observations.contains(&request.observation())
+            || self.failing_family(request).is_some()
+                && self.observations.contains(&digest((&request.client, request.family())))
     }
 
     /// Returns whether a request has waited for longer than any recent answer of its page.
     pub fn is_slow(&self, request: &Request) -> bool {
-        let longest = self.pages.get(&digest(&request.page)).copied().unwrap_or_default();
-        request.is_unanswered() && request.duration > longest.max(IMPATIENT)
+        request.is_unanswered()
+            && request.duration > self.longest(request).unwrap_or_default().max(IMPATIENT)
     }
 
     pub fn has_failed(&self, request: &Request) -> bool {
-        match (request.outcome(), self.pages.get(&digest(&request.page))) {
+        match (request.outcome(), self.longest(request)) {
             (Outcome::Error, _) => true,
             (Outcome::Abandoned, Some(_)) => self.is_slow(request),
-            (Outcome::Waiting, Some(longest)) => request.duration > OVERDUE.max(2 * *longest),
+            (Outcome::Waiting, Some(longest)) => request.duration > OVERDUE.max(2 * longest),
             _ => false,
         }
     }

@@ -56,7 +56,7 @@ pub fn judge(service: &v1::Service, tasks: &[&v1::Task], now: Timestamp) -> Vec<
         let is_explained = causes.iter().any(Option::is_some);
         problems.extend(causes.into_iter().flatten());
         if !is_explained {
-            problems.extend(case.failed_run().or_else(|| case.short()));
+            problems.extend(case.failed_run().or_else(|| case.rerun()).or_else(|| case.short()));
         }
     }
     problems.extend(case.skipped_run());
@@ -198,6 +198,18 @@ impl Case<'_> {
     fn failed_run(&self) -> Option<Problem> {
         (self.scheduled_runs()?.last_state() == JobRunState::Failed)
             .then(|| self.task_problem("failures", "the last run did not complete", self.ps()))
+    }
+
+    /// That a job runs again does not show that it succeeds.
+    fn rerun(&self) -> Option<Problem> {
+        self.wanted().find(|task| is_job(self.spec) && state_of(task) <= TaskState::Running)?;
+        let ended = self
+            .tasks
+            .iter()
+            .filter(|task| has_failed(task) || state_of(task) == TaskState::Complete);
+        let last = ended.max_by_key(|task| since(task)).filter(|task| has_failed(task))?;
+        let text = format!("{} failed, and runs again: {}", last.name, end_reason(last));
+        Some(self.problem("failures", Severity::Warning, &text, self.ps()))
     }
 
     fn skipped_run(&self) -> Option<Problem> {

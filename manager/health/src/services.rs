@@ -23,8 +23,8 @@ impl Services {
 
     pub fn review(&mut self, state: &State, now: Time) -> impl Iterator<Item = &Problem> {
         for id in self.changed(state) {
-            let earlier = self.problems.remove(&id).unwrap_or_default();
-            let found = state.service(id).map(|service| self.judge(state, service, earlier, now));
+            self.problems.remove(&id);
+            let found = state.service(id).map(|service| self.judge(state, service, now));
             self.problems.extend(found.filter(|found| !found.is_empty()).map(|found| (id, found)));
         }
         self.crashes.retain(|id, _| state.service(*id).is_some());
@@ -53,24 +53,12 @@ impl Services {
         ids
     }
 
-    fn judge(
-        &mut self,
-        state: &State,
-        service: &Service,
-        earlier: Vec<Problem>,
-        now: Time,
-    ) -> Vec<Problem> {
+    fn judge(&mut self, state: &State, service: &Service, now: Time) -> Vec<Problem> {
         let shown = convert::service::service(state, service);
         let tasks =
             Vec::from_iter(state.tasks_of(service.id).map(|task| convert::task::task(state, task)));
         let mut problems = service::judge(&shown, &Vec::from_iter(&tasks), timestamp(now));
 
-        // That a job runs again does not show that it succeeds.
-        let is_rerun =
-            service.spec.mode.is_job() && state.tasks_of(service.id).any(|task| task.is_live());
-        if is_rerun && problems.iter().all(|problem| problem.cause != "failures") {
-            problems.extend(earlier.into_iter().filter(|problem| problem.cause == "failures"));
-        }
         for task in state.tasks_of(service.id).filter(|task| task.status.state.is_final()) {
             self.note_end(task);
         }
@@ -78,6 +66,7 @@ impl Services {
             self.crashes.get_mut(&service.id).and_then(|crashes| crashes.judge(service, now)),
         );
         problems.extend(ignored_limit(state, service));
+        problems.extend(paused(state, service));
 
         let subject = Subject::new("hazard", &service.spec.name).of(service.id);
         let extent = shown.hazards.len() as u64;
@@ -87,6 +76,21 @@ impl Services {
         }));
         problems
     }
+}
+
+/// A paused task still gets its share of the connections, so it must not be forgotten.
+fn paused(state: &State, service: &Service) -> Option<Problem> {
+    state.tasks_of(service.id).filter(|task| task.is_live()).find_map(|task| {
+        let node = &state.node(task.node?)?.description;
+        node.health.paused_tasks.get(&task.id)?;
+        let subject = Subject::new("service", &service.spec.name).of(service.id);
+        let text = format!("{subject}: {} is paused, and answers nothing", task.name());
+        let hint = format!("weft --node {} unpause {}", node.hostname, task.id.short());
+        Some(Problem {
+            patience: Problem::PLANNED,
+            ..subject.problem("paused", Severity::Warning, text, hint)
+        })
+    })
 }
 
 fn ignored_limit(state: &State, service: &Service) -> Option<Problem> {

@@ -5,7 +5,7 @@ mod episode;
 mod tests;
 
 use std::{
-    collections::{BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     time::Duration,
 };
 
@@ -19,6 +19,13 @@ use crate::{
 
 const WINDOW: Duration = Duration::from_secs(60);
 const WINDOW_MAX: usize = 300;
+/// A quiet site keeps this many requests for this long.
+const QUIET_REQUESTS: usize = 10;
+const QUIET_WINDOW: Duration = Duration::from_secs(15 * 60);
+/// Number of failures in a row from which one page is broken, however small its share.
+const PAGE_FAILURES_MIN: usize = 5;
+/// Time for all edges to learn of another port.
+const REROUTING: Duration = Duration::from_secs(2);
 /// Number of failures, and their share of the observations, from which a route fails.
 const FAILURES_MIN: usize = 3;
 const FAILING: f64 = 0.1;
@@ -35,6 +42,11 @@ pub struct Site {
     episode: Option<Episode>,
     /// The newest spec version that has served a page.
     served_by: Option<u64>,
+    port: Option<u16>,
+    /// The time of a change of the port, until a page is served there.
+    rerouted: Option<Time>,
+    /// Whether a visitor has given up since the last probe.
+    has_lost_visitor: bool,
     /// The last request that gave cause for a probe, since the last one.
     suspect: Option<Request>,
     probed: Time,
@@ -50,17 +62,39 @@ struct Recent {
 }
 
 impl Site {
+    /// Returns a route with the problem that an earlier leader has reported in these words.
+    pub fn inherited(text: &str) -> Self {
+        let mut site = Self::default();
+        if let Some(failed) = Request::named_in(text) {
+            site.experience.learn(&failed);
+            site.episode = Some(Episode::inherited(&failed));
+        }
+        site
+    }
+
+    pub fn observe_port(&mut self, port: u16, now: Time) {
+        if self.port.replace(port).is_some_and(|before| before != port) {
+            self.rerouted = Some(now);
+        }
+    }
+
     /// Takes the requests since the last call, the oldest first, and all that wait.
     pub fn observe(&mut self, requests: Vec<Request>, now: Time) {
         self.window.retain(|recent| {
-            now.since(recent.at) < WINDOW && recent.request.outcome() != Outcome::Waiting
+            now.since(recent.at) < QUIET_WINDOW && recent.request.outcome() != Outcome::Waiting
         });
+        let old = self.window.iter().take_while(|recent| now.since(recent.at) >= WINDOW).count();
+        self.window.drain(..old.min(self.window.len().saturating_sub(QUIET_REQUESTS)));
         let mut has_new_failure = false;
         for request in requests {
+            self.experience.follow_family(&request);
             let has_failed = self.experience.has_failed(&request);
             has_new_failure |= has_failed;
             if has_failed || self.experience.is_slow(&request) {
                 self.suspect = Some(request.clone());
+                // The check of a new route sends HEAD, and has little patience.
+                self.has_lost_visitor |=
+                    request.outcome() == Outcome::Abandoned && !request.page.starts_with("HEAD ");
             }
             self.learn(&request);
             if has_failed || request.is_answered() {
@@ -75,12 +109,14 @@ impl Site {
         self.end_if_healed();
     }
 
-    fn learn(&mut self, request: &Request) {
+    /// Remembers a request if it has worked.
+    pub fn learn(&mut self, request: &Request) {
         if request.is_answered() {
             self.experience.learn(request);
             if request.status < 400 {
                 self.served_by = self.served_by.max(request.spec_version.or(Some(0)));
                 self.has_served_since_probe = true;
+                self.rerouted.take_if(|at| request.time.since(*at) > REROUTING);
             }
         }
     }
@@ -94,23 +130,30 @@ impl Site {
         let mut strangers = BTreeSet::new();
         let mut share = Share::default();
         let mut failures = Vec::new();
+        let mut in_a_row = BTreeMap::<String, usize>::new();
         for Recent { request, has_failed, .. } in &self.window {
             // A crawler finds many pages that have always failed.
             let counts = !has_failed
-                || self.experience.knows_client_on_page(request)
+                || self.experience.vouches_for(request)
                 || clients.len() >= STRANGERS_MIN
                     && (self.experience.knows_page(request) || strangers.insert(&request.client));
             if counts {
                 share.add(request, *has_failed);
                 failures.extend(has_failed.then_some(request));
+                let count = in_a_row.entry(self.experience.scope(request)).or_default();
+                *count = if *has_failed { *count + 1 } else { 0 };
             }
         }
-        if failures.len() < FAILURES_MIN || share.value() < FAILING {
+        if share.value() < FAILING {
+            failures
+                .retain(|request| in_a_row[&self.experience.scope(request)] >= PAGE_FAILURES_MIN);
+        }
+        if failures.len() < FAILURES_MIN {
             return;
         }
         let is_new = self.episode.is_none();
         let episode = self.episode.get_or_insert_default();
-        episode.describe(&failures, self.window.len());
+        episode.describe(&failures, self.window.len(), &self.experience);
         if is_new {
             for recent in self.window.iter().skip_while(|recent| !recent.has_failed) {
                 episode.add(&recent.request, recent.has_failed, recent.at);
@@ -150,8 +193,10 @@ impl Site {
         self.probes = probes.len();
         self.probed = now;
         self.suspect = None;
+        self.has_lost_visitor = false;
         self.has_served_since_probe = false;
         if let Some(episode) = &mut self.episode {
+            episode.shows_in_probes |= episode.is_inherited_for(&probes[0]);
             episode.add_probe(self.failed_probes.is_empty());
         }
         self.end_if_healed();
@@ -164,12 +209,14 @@ impl Site {
             return is_known && probe.outcome() == Outcome::Unsupported;
         }
         let still_fails = !self.failed_probes.is_empty() && !self.has_served_since_probe;
-        let may_be_long_poll =
-            self.suspect.as_ref().is_some_and(|request| request.outcome() == Outcome::Waiting);
+        let may_be_slow = probe.is_unanswered() && !self.has_lost_visitor;
         let last = self.window.back().filter(|recent| recent.has_failed);
         is_known
             || still_fails
-            || self.served_by.is_none() && !may_be_long_poll
+            || (self.served_by.is_none() || self.rerouted.is_some()) && !may_be_slow
+            || self.has_lost_visitor
+                && probe.is_unanswered()
+                && self.suspect.as_ref().is_some_and(|request| request.page != probe.page)
             || last.is_some_and(|recent| self.experience.knows_page(&recent.request))
     }
 
@@ -179,7 +226,7 @@ impl Site {
     }
 
     pub fn was_served_by(&self, spec_version: u64) -> bool {
-        self.served_by >= Some(spec_version)
+        self.served_by >= Some(spec_version) && self.rerouted.is_none()
     }
 
     /// Returns the severity, and the words that follow the URL. `spec_version` is that of the service.

@@ -23,6 +23,8 @@ const WARM_UP: Duration = Duration::from_secs(12);
 const FAILURES_MIN: u32 = 3;
 /// Longest time for which the failures of visitors hold up a release without a verdict.
 const DOUBT_MAX: Duration = Duration::from_secs(20);
+/// The same for a raised share of failures, which takes more requests to tell from chance.
+const RISE_DOUBT_MAX: Duration = Duration::from_secs(45);
 /// Most failures of one client that count on pages that have never worked for it.
 const STRANGE_MAX: u32 = 2;
 
@@ -45,8 +47,12 @@ pub struct Trial {
     evidence: Evidence,
     /// The pages that worked, and now fail.
     pages: BTreeMap<String, Streak>,
+    /// The families that worked, and whose last request has failed or is late.
+    doubted_families: BTreeSet<String>,
     probes: BTreeMap<(Option<TaskId>, String), Streak>,
     doubted_since: Option<Time>,
+    /// The first failure on a page that worked.
+    first_failure: Option<Time>,
     last_failure: String,
 }
 
@@ -92,7 +98,7 @@ impl Side {
         {
             return None;
         }
-        if !experience.knows_client_on_page(request) {
+        if !experience.vouches_for(request) {
             if self.share.has(request) {
                 return None;
             }
@@ -130,6 +136,13 @@ impl Trial {
         }
         let mut of_new = RequestCounts::default();
         for request in new {
+            if self.experience.follow_family(request)
+                && !self.failing_before.contains(&digest(request.family()))
+            {
+                self.doubted_families.insert(request.family());
+            } else if request.is_answered() {
+                self.doubted_families.remove(&request.family());
+            }
             of_new += counts(self.weigh_new(request, now));
         }
         self.pages.retain(|page, _| !self.failing_before.contains(&digest(page)));
@@ -139,7 +152,8 @@ impl Trial {
             Stage::OnlyNew => self.evidence.add_alone(of_new),
         }
         let is_slow = |request| self.has_worked(request) && self.experience.is_slow(request);
-        let is_doubtful = !self.pages.is_empty() || new.iter().any(is_slow);
+        let is_doubtful =
+            !self.pages.is_empty() || !self.doubted_families.is_empty() || new.iter().any(is_slow);
         self.doubted_since = self.doubted_since.or(Some(now)).filter(|_| is_doubtful);
     }
 
@@ -147,10 +161,11 @@ impl Trial {
         if old.is_answered() {
             self.experience.learn(old);
             self.failing_before.remove(&digest(&old.page));
+            self.failing_before.remove(&digest(old.family()));
         } else if old.is_unanswered() {
             self.experience.excuse(old);
         } else if self.failing_before.len() < KEPT || self.experience.knows_page(old) {
-            self.failing_before.insert(digest(&old.page));
+            self.failing_before.extend([digest(&old.page), digest(old.family())]);
         }
     }
 
@@ -161,6 +176,7 @@ impl Trial {
     fn weigh_new(&mut self, request: &Request, now: Time) -> Option<bool> {
         if request.is_answered() {
             self.pages.remove(&request.page);
+            self.pages.remove(&request.family());
         } else if !self.experience.knows_page(request)
             && self.failing_before.contains(&digest(&request.page))
         {
@@ -170,8 +186,10 @@ impl Trial {
         if has_failed {
             self.last_failure = request.failure_text();
             if self.has_worked(request) {
-                let streak = Streak::after(self.pages.remove(&request.page), request, now);
-                self.pages.insert(request.page.clone(), streak);
+                let scope = self.experience.scope(request);
+                let streak = Streak::after(self.pages.remove(&scope), request, now);
+                self.pages.insert(scope, streak);
+                self.first_failure.get_or_insert(now);
             }
         }
         Some(has_failed)
@@ -200,8 +218,10 @@ impl Trial {
     }
 
     /// Returns whether the release should wait for more evidence.
-    pub fn is_in_doubt(&self, now: Time) -> bool {
+    pub fn is_in_doubt(&self, limit: f64, now: Time) -> bool {
+        let is_recent = self.first_failure.is_some_and(|first| now.since(first) < RISE_DOUBT_MAX);
         !self.probes.is_empty()
+            || is_recent && self.evidence.rise() > limit
             || self.doubted_since.is_some_and(|since| now.since(since) < DOUBT_MAX)
     }
 

@@ -44,7 +44,10 @@ fn is_for_user(problem: &Problem, visible: &State) -> bool {
     let mut services =
         problem.subject.ids.iter().filter_map(|id| visible.service(id.parse().ok()?));
     match problem.subject.kind {
-        "node" => problem.cause != "rules" && !problem.cause.starts_with("copy-"),
+        "node" => {
+            !["rules", "mounted-disk"].contains(&problem.cause.as_str())
+                && !problem.cause.starts_with("copy-")
+        }
         "path" | "cluster" => true,
         "hazard" => services
             .flat_map(|service| visible.hazards(service))

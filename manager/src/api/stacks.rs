@@ -131,8 +131,13 @@ impl StackService for Api {
         &self,
         request: Request<v1::StackHistoryRequest>,
     ) -> Answer<v1::StackHistoryResponse> {
-        let releases =
-            history::to_wire(&*self.manager()?.current().await?, &request.get_ref().stack)?;
+        let manager = self.manager()?;
+        let state = manager.current().await?;
+        let releases = history::to_wire(
+            &state,
+            &request.get_ref().stack,
+            &manager.core.broken_releases(&state),
+        )?;
         Ok(Response::new(v1::StackHistoryResponse { releases }))
     }
 

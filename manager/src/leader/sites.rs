@@ -1,9 +1,9 @@
 //! Follows the requests of all routes, and probes those that give cause.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use tokio::time::{Instant, sleep_until};
-use weft_manager_health::news::Told;
+use weft_manager_health::{news::Told, site::Site};
 
 use crate::shared::Core;
 
@@ -13,11 +13,15 @@ const INHERITED_ROUNDS: u64 = 3;
 
 pub(super) async fn run(core: Arc<Core>) {
     let reported = reported_routes(&core);
+    core.health
+        .memory()
+        .sites
+        .extend(reported.iter().map(|(name, text)| (name.clone(), Site::inherited(text))));
     for round in 0.. {
         let began = Instant::now();
         core.read_requests().await;
         core.probe_routes(|_, name| {
-            round < INHERITED_ROUNDS && reported.contains(name)
+            round < INHERITED_ROUNDS && reported.contains_key(name)
                 || core
                     .health
                     .memory()
@@ -30,10 +34,13 @@ pub(super) async fn run(core: Arc<Core>) {
     }
 }
 
-fn reported_routes(core: &Core) -> BTreeSet<String> {
+/// Returns the text of the open alert of each route whose requests have failed.
+fn reported_routes(core: &Core) -> BTreeMap<String, String> {
     let state = core.store.view();
-    let keys = state.alerts().flat_map(|receiver| receiver.progress.open.keys());
-    keys.filter_map(|key| Told::parse(key).subject.strip_prefix("route "))
-        .map(str::to_owned)
-        .collect()
+    let open = state.alerts().flat_map(|receiver| &receiver.progress.open);
+    let of_routes = open.filter_map(|(key, (_, text))| {
+        let told = Some(Told::parse(key)).filter(|told| ["requests", ""].contains(&told.cause))?;
+        Some((told.subject.strip_prefix("route ")?.to_owned(), text.clone()))
+    });
+    of_routes.collect()
 }

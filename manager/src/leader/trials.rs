@@ -9,7 +9,6 @@ use hearing::Hearing;
 use tokio_util::task::AbortOnDropHandle;
 use weft_manager_controller::{clearance::Clearances, ids::IdSource, update};
 use weft_model::{Service, ServiceId, State};
-use weft_proto::convert::service::ratio;
 
 use crate::shared::Core;
 
@@ -61,7 +60,7 @@ async fn judge(core: Arc<Core>, release: Release) {
     let mut hearing = Hearing::default();
     while let Some(service) = on_trial(&core.store.view(), release) {
         let clearance = hearing.look(&core, &service).await;
-        match hearing.trial.verdict(service.spec.max_errors_ppm.map_or(1.0, ratio)) {
+        match hearing.trial.verdict(hearing::limit(&service)) {
             Some(cause) => reject(&core, &service, &cause).await,
             None => change_clearances(&core, |all| drop(all.0.insert(release, clearance.clone()))),
         }

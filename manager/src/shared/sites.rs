@@ -1,6 +1,9 @@
 //! Keeps the evidence about each route up to date, and turns it into problems.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use futures::{StreamExt as _, stream};
 use weft_manager_health::{Problem, Severity, Subject};
@@ -33,7 +36,8 @@ impl Core {
     pub(crate) async fn read_requests(&self) {
         let Ok(mut reader) = self.health.reader.try_lock() else { return };
         let state = self.store.view();
-        let routes = BTreeSet::from_iter(served(&state).map(|(_, route)| route.to_string()));
+        let routes =
+            BTreeMap::from_iter(served(&state).map(|(_, route)| (route.to_string(), route.port)));
         let mut sample =
             if routes.is_empty() { Default::default() } else { reader.read(self, &[]).await };
         let now = self.clock.now();
@@ -44,10 +48,12 @@ impl Core {
         memory.silent_edges = silent
             .map(|node| (node.id, memory.silent_edges.get(&node.id).copied().unwrap_or(now)))
             .collect();
-        memory.sites.retain(|name, _| routes.contains(name));
-        for name in routes {
+        memory.sites.retain(|name, _| routes.contains_key(name));
+        for (name, port) in routes {
             let requests = sample.requests.remove(&name).unwrap_or_default();
-            memory.sites.entry(name).or_default().observe(requests, now);
+            let site = memory.sites.entry(name).or_default();
+            site.observe(requests, now);
+            site.observe_port(port, now);
         }
     }
 
@@ -125,12 +131,14 @@ impl Memory {
             };
             let text =
                 format!("the edge of node {name} does not answer, so its routes may be down");
-            Some(Subject::new("node", name).of(id).problem(
+            let problem = Subject::new("node", name).of(id).problem(
                 "edge",
                 severity,
                 text,
                 format!("on {name}: weft doctor"),
-            ))
+            );
+            // The daemon replaces an edge that hangs, after its visitors have failed for half a minute.
+            Some(Problem { patience: EDGE_SILENCE, ..problem })
         });
         of_routes.chain(of_edges).collect()
     }

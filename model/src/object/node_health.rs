@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{spec::ContainerSpec, time::Time};
+use crate::{id::TaskId, spec::ContainerSpec, time::Time};
 
 /// Each change is an entry of the log, so it has thresholds and no measurements.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -13,6 +13,8 @@ pub struct NodeHealth {
     /// Why no container can start; empty if one can.
     pub start_error: String,
     pub shortages: Vec<Shortage>,
+    /// The tasks whose containers a user has paused.
+    pub paused_tasks: BTreeSet<TaskId>,
     /// The cgroup controllers that the kernel lacks.
     pub missing_controllers: BTreeSet<String>,
     /// Times of the recent backups that this node has made, by volume or [`Self::CLUSTER_STATE`].

@@ -6,10 +6,12 @@ use super::value;
 use crate::v1::{self, node_health};
 
 const ITEMS_MAX: usize = 16;
+const PAUSED_MAX: usize = 256;
 const TEXT_MAX: usize = 255;
 
 pub(super) fn health(health: &NodeHealth) -> v1::NodeHealth {
-    let NodeHealth { start_error, shortages, missing_controllers, backups } = health.clone();
+    let NodeHealth { start_error, shortages, missing_controllers, paused_tasks, backups } =
+        health.clone();
     let shortages = shortages.into_iter().map(|Shortage { resource, percent, hint }| {
         node_health::Shortage { resource, percent, hint }
     });
@@ -20,13 +22,15 @@ pub(super) fn health(health: &NodeHealth) -> v1::NodeHealth {
         start_error,
         shortages: shortages.collect(),
         missing_controllers: missing_controllers.into_iter().collect(),
+        paused_tasks: paused_tasks.iter().map(ToString::to_string).collect(),
         backups: backups.collect(),
     }
 }
 
 /// Cuts the report to its limits, so that a node cannot fill the log.
 pub(super) fn health_of(wire: v1::NodeHealth) -> NodeHealth {
-    let v1::NodeHealth { start_error, shortages, missing_controllers, backups } = wire;
+    let v1::NodeHealth { start_error, shortages, missing_controllers, paused_tasks, backups } =
+        wire;
     let cut = |text: String| format!("{text:.TEXT_MAX$}");
     let shortages = shortages.into_iter().take(ITEMS_MAX).map(|shortage| Shortage {
         resource: cut(shortage.resource),
@@ -38,6 +42,7 @@ pub(super) fn health_of(wire: v1::NodeHealth) -> NodeHealth {
     });
     NodeHealth {
         start_error: cut(start_error),
+        paused_tasks: paused_tasks.iter().flat_map(|id| id.parse()).take(PAUSED_MAX).collect(),
         shortages: shortages.collect(),
         missing_controllers: missing_controllers.into_iter().take(ITEMS_MAX).map(cut).collect(),
         backups: backups.collect(),

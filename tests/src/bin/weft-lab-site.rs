@@ -12,6 +12,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+const HALF: &[u8] = b"HTTP/1.0 200 X\r\nContent-Length: 8\r\n\r\nhalf";
+
 fn mode() -> String {
     let of_file = || fs::read_to_string(env::var("MODE_FILE").ok()?).ok();
     env::var("MODE").ok().or_else(of_file).unwrap_or_default()
@@ -56,6 +58,11 @@ fn answer(mut stream: TcpStream, number: usize, began: Instant) -> io::Result<()
             return io::copy(&mut stream, &mut io::sink()).map(drop);
         }
         ("reset", _) => return Ok(()),
+        ("cut", _) => return stream.write_all(HALF),
+        ("stall", _) => {
+            stream.write_all(HALF)?;
+            return io::copy(&mut stream, &mut io::sink()).map(drop);
+        }
         ("slow", _) | (_, "/poll") => {
             sleep(Duration::from_secs(25));
             200

@@ -11,12 +11,19 @@ use hyper::body::{Body, Frame, Incoming, SizeHint};
 
 use crate::{
     activity::{Activity, Waiting},
+    download::Download,
     upstream::Lease,
 };
 
 pub enum Answer {
     Own(Option<Bytes>),
-    Relayed { body: Incoming, activity: Arc<Activity>, waiting: Option<Waiting>, _lease: Lease },
+    Relayed {
+        body: Incoming,
+        activity: Arc<Activity>,
+        waiting: Option<Waiting>,
+        download: Option<Box<Download>>,
+        _lease: Lease,
+    },
 }
 
 impl Body for Answer {
@@ -29,9 +36,13 @@ impl Body for Answer {
     ) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
         match self.get_mut() {
             Self::Own(text) => Poll::Ready(text.take().map(|text| Ok(Frame::data(text)))),
-            Self::Relayed { body, activity, waiting, .. } => {
+            Self::Relayed { body, activity, waiting, download, .. } => {
                 let frame = Pin::new(body).poll_frame(context);
                 activity.progress();
+                if let Some(download) = download {
+                    download.set_silent(frame.is_pending());
+                    download.is_broken |= matches!(frame, Poll::Ready(Some(Err(_))));
+                }
                 *waiting = frame.is_pending().then(|| activity.wait_for_task());
                 frame
             }

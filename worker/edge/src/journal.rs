@@ -29,7 +29,7 @@ pub const NO_HTTP: u16 = 1;
 pub const ABANDONED: u16 = 499;
 
 /// A request. `N` names a route or a task.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Entry<N = String> {
     pub time: SystemTime,
     pub route: N,

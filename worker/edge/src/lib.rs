@@ -18,6 +18,7 @@ mod config;
 mod connection;
 mod control;
 mod counts;
+mod download;
 #[doc(hidden)]
 pub mod fuzzing;
 mod headers;

@@ -1,7 +1,9 @@
 //! Asks tasks for the first page of a route, as a visitor would. The requests are not counted.
 
 use std::{
+    future::poll_fn,
     net::{IpAddr, Ipv4Addr},
+    pin::Pin,
     sync::Arc,
     time::{Duration, Instant, SystemTime},
 };
@@ -10,6 +12,7 @@ use http::{
     Request,
     header::{ACCEPT, HOST, USER_AGENT},
 };
+use hyper::body::Body as _;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
@@ -23,6 +26,8 @@ use crate::{
 };
 
 const PATIENCE: Duration = Duration::from_secs(4);
+/// A body is read if it has a length up to this.
+const BODY_MAX: u64 = 1 << 20;
 const CLIENT: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -71,11 +76,22 @@ fn request(route: &str, is_secure: bool) -> Option<Request<Upload>> {
 
 async fn ask(task: Arc<Task>, request: Request<Upload>, entry: Entry) -> Entry {
     let began = Instant::now();
-    let status = match tokio::time::timeout(PATIENCE, task.send(request)).await {
-        Ok(Ok((response, _))) => response.status().as_u16(),
-        Ok(Err(Failure::Sent(_))) => journal::NO_HTTP,
-        Ok(Err(Failure::Unsent(_))) => Refusal::Unreachable.status().as_u16(),
-        Err(_) => journal::ABANDONED,
-    };
+    let status =
+        tokio::time::timeout(PATIENCE, fetch(task, request)).await.unwrap_or(journal::ABANDONED);
     Entry { status, duration: began.elapsed(), ..entry }
+}
+
+async fn fetch(task: Arc<Task>, request: Request<Upload>) -> u16 {
+    let (mut response, _lease) = match task.send(request).await {
+        Ok(answered) => answered,
+        Err(Failure::Sent(_)) => return journal::NO_HTTP,
+        Err(Failure::Unsent(_)) => return Refusal::Unreachable.status().as_u16(),
+    };
+    while response.size_hint().exact().is_some_and(|left| (1..=BODY_MAX).contains(&left)) {
+        let Some(Ok(_)) = poll_fn(|context| Pin::new(&mut response).poll_frame(context)).await
+        else {
+            return Refusal::BadResponse.status().as_u16();
+        };
+    }
+    response.status().as_u16()
 }

@@ -7,7 +7,7 @@ use http::{
     header::{CONNECTION, CONTENT_TYPE, LOCATION, UPGRADE, WWW_AUTHENTICATE},
 };
 use hyper::{
-    body::Incoming,
+    body::{Body as _, Incoming},
     upgrade::{self, OnUpgrade},
 };
 use hyper_util::rt::TokioIo;
@@ -17,6 +17,7 @@ use crate::{
     activity::Activity,
     admission::Ticket,
     body::Answer,
+    download::Download,
     headers::{self, Origin},
     journal,
     refusal::Refusal,
@@ -100,7 +101,15 @@ impl Proxy {
         let is_last = self.shared.ending.initialized()
             || result.as_ref().is_err_and(|refusal| refusal.ends_connection());
         let mut response = result.unwrap_or_else(refusal);
-        trail.status = Some(response.status());
+        match (trail.finish(Some(response.status())), response.body_mut()) {
+            (Some(entry), Answer::Relayed { body, download, .. }) if !body.is_end_stream() => {
+                let has_length = body.size_hint().exact().is_some();
+                *download =
+                    Some(Box::new(Download::new(Arc::clone(&self.shared), entry, has_length)));
+            }
+            (Some(entry), _) => self.shared.journal.add(entry),
+            (None, _) => {}
+        }
         if version == Version::HTTP_2 {
             // hyper leaves out the body only in HTTP/1.
             if is_head {
@@ -148,7 +157,13 @@ impl Proxy {
         }
         headers::for_client(&mut response)?;
         let activity = Arc::clone(&self.activity);
-        Ok(response.map(|body| Answer::Relayed { body, activity, waiting: None, _lease: lease }))
+        Ok(response.map(|body| Answer::Relayed {
+            body,
+            activity,
+            waiting: None,
+            download: None,
+            _lease: lease,
+        }))
     }
 
     fn own_answer(

@@ -13,7 +13,7 @@ use crate::{
     journal::{self, Entry, Journal},
 };
 
-/// Records its request when it is dropped, which hyper also does if the client hangs up.
+/// Records its request as given up if it is dropped unfinished, as hyper does when the client hangs up.
 pub struct Trail<'a> {
     journal: &'a Journal,
     line: String,
@@ -24,7 +24,6 @@ pub struct Trail<'a> {
     pub route: Option<Arc<Counter>>,
     pub timeout: Option<Duration>,
     task: Option<Arc<Counter>>,
-    pub status: Option<StatusCode>,
 }
 
 impl<'a> Trail<'a> {
@@ -38,7 +37,6 @@ impl<'a> Trail<'a> {
             route: None,
             timeout: None,
             task: None,
-            status: None,
         }
     }
 
@@ -58,6 +56,22 @@ impl<'a> Trail<'a> {
             self.waiting = Some(self.journal.begin_wait(entry));
         }
         tokio::time::sleep(timeout.saturating_sub(journal::SLOW)).await;
+    }
+
+    /// Counts the request, and returns its entry for the journal.
+    pub fn finish(&mut self, status: Option<StatusCode>) -> Option<Entry<Arc<Counter>>> {
+        self.end_wait();
+        let line = std::mem::take(&mut self.line);
+        let entry =
+            self.entry(line, status.map_or(journal::ABANDONED, |status| status.as_u16()))?;
+        self.route = None;
+        for counter in entry.task.iter().chain([&entry.route]) {
+            match status {
+                Some(status) => counter.add(status, entry.duration),
+                None => counter.add_abandoned(),
+            }
+        }
+        Some(entry)
     }
 
     fn end_wait(&mut self) {
@@ -81,16 +95,8 @@ impl<'a> Trail<'a> {
 
 impl Drop for Trail<'_> {
     fn drop(&mut self) {
-        self.end_wait();
-        let line = std::mem::take(&mut self.line);
-        let status = self.status.map_or(journal::ABANDONED, |status| status.as_u16());
-        let Some(entry) = self.entry(line, status) else { return };
-        for counter in entry.task.iter().chain([&entry.route]) {
-            match self.status {
-                Some(status) => counter.add(status, entry.duration),
-                None => counter.add_abandoned(),
-            }
+        if let Some(entry) = self.finish(None) {
+            self.journal.add(entry);
         }
-        self.journal.add(entry);
     }
 }

@@ -86,6 +86,11 @@ impl Layout {
         self.run.join("suspended")
     }
 
+    /// Exists if a user has paused the container in this run, also after its thaw.
+    pub fn was_paused(&self) -> PathBuf {
+        self.run.join("was-paused")
+    }
+
     /// Its time is that of the last thaw.
     pub fn thawed(&self) -> PathBuf {
         self.run.join("thawed")

@@ -1,6 +1,10 @@
 //! The resources of this host that can run out: disks, memory and tables of the kernel.
 
-use std::{fs, io::ErrorKind, path::Path};
+use std::{
+    fs,
+    io::ErrorKind,
+    path::{Path, PathBuf},
+};
 
 use nix::sys::statvfs::statvfs;
 use weft_model::object::Shortage;
@@ -43,10 +47,18 @@ fn takes_file(directory: &Path) -> bool {
 }
 
 /// Returns the resources that are nearly used up. `reported` is the last result.
-pub fn shortages(disks: &[&Path], run_dir: &Path, reported: &[Shortage]) -> Vec<Shortage> {
+pub fn shortages(
+    disks: &[&Path],
+    run_dir: &Path,
+    mounted: Option<(u64, PathBuf)>,
+    reported: &[Shortage],
+) -> Vec<Shortage> {
     let use_of = |path: &Path| statvfs(path).ok().map(|disk| DiskUse::of(&disk));
     let disks = Vec::from_iter(disks.iter().filter_map(|path| use_of(path)));
+    let (mounted, path) = mounted.unzip();
+    let look = format!("df {}", path.unwrap_or_default().display());
     let uses = [
+        ("mounted disk", mounted, look.as_str()),
         ("disk space", disks.iter().map(|disk| disk.blocks).max(), "weft system df"),
         ("inodes", disks.iter().map(|disk| disk.inodes).max(), "df -i; weft image prune"),
         ("run directory", use_of(run_dir).map(DiskUse::percent), "df /run"),

@@ -40,6 +40,7 @@ pub(super) async fn outage(
             && !tracker.target().is_new
             && !tracker.has_ended_in(UpdateState::RollbackCompleted)
     });
+    let probed = ids(|_, spec| spec.max_error_ratio.is_some());
     let watched = ids(|_, spec| {
         !spec.routes.is_empty()
             || spec
@@ -62,7 +63,7 @@ pub(super) async fn outage(
     let began = tokio::time::Instant::now();
     let found = loop {
         // The tasks have converged, whatever becomes of this question.
-        let found = problems::list(client, judged.clone()).await.unwrap_or_default();
+        let found = problems::list(client, probed.clone()).await.unwrap_or_default();
         if !found.iter().any(is_outage) || began.elapsed() > OUTAGE_LASTS {
             break found;
         }

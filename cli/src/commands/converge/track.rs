@@ -367,7 +367,7 @@ impl Tracker {
             _ if is_canary(&status) && !self.target.only_adds => return Verdict::Converged,
             _ if !ours => false,
             // The tasks of the bad release get requests until they have stopped.
-            ("rollback_completed", Goal::Converge) if self.stopping().next().is_some() => true,
+            ("rollback_completed", Goal::Converge) if self.has_former_tasks() => true,
             ("paused" | "rollback_paused", _) | ("rollback_completed", Goal::Converge) => {
                 return failed(&update_text(&status), self.ps());
             }
@@ -389,6 +389,14 @@ impl Tracker {
         } else {
             Verdict::Waiting
         }
+    }
+
+    /// The stream has the change of a service before those of its tasks.
+    fn has_former_tasks(&self) -> bool {
+        self.stopping().next().is_some()
+            || self
+                .wanted()
+                .any(|task| runs(task) && task.spec_version != self.service().spec_version)
     }
 
     fn replicated(&self, service: &v1::Service) -> bool {

@@ -6,7 +6,7 @@ use weft_model::Time;
 
 use crate::{
     Severity,
-    request::{KEPT, Request, digest},
+    request::{Experience, KEPT, Request, digest},
 };
 
 /// Times without a request to these pages after which their state is unknown, and then only a note.
@@ -32,10 +32,26 @@ pub(super) struct Episode {
 }
 
 impl Episode {
-    pub fn describe(&mut self, failures: &[&Request], requests: usize) {
+    /// Goes on with the failure that an earlier leader has reported.
+    pub fn inherited(failed: &Request) -> Self {
+        let family = failed.has_id().then(|| failed.family());
+        Self {
+            pages: family.iter().chain([&failed.page]).map(digest).collect(),
+            text: format!("has failed: {} gets no good answer", failed.page),
+            ..Self::default()
+        }
+    }
+
+    /// Returns whether this leader has seen no failure, and a request has the page that had failed.
+    pub fn is_inherited_for(&self, request: &Request) -> bool {
+        self.failures == 0 && self.pages.contains(&digest(&request.page))
+    }
+
+    pub fn describe(&mut self, failures: &[&Request], requests: usize, experience: &Experience) {
         let Some(last) = failures.last() else { return };
         let room = KEPT.saturating_sub(self.pages.len());
-        self.pages.extend(failures.iter().take(room).map(|request| digest(&request.page)));
+        self.pages
+            .extend(failures.iter().take(room).map(|request| digest(experience.scope(request))));
         let count = failures
             .iter()
             .filter(|request| request.is_unanswered() == last.is_unanswered())
@@ -48,7 +64,9 @@ impl Episode {
     }
 
     pub fn add(&mut self, request: &Request, has_failed: bool, at: Time) {
-        if !self.pages.contains(&digest(&request.page)) {
+        if !self.pages.contains(&digest(&request.page))
+            && !self.pages.contains(&digest(request.family()))
+        {
             return;
         }
         if has_failed {

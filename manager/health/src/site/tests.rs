@@ -71,3 +71,59 @@ fn crawlers_and_long_polls_are_no_problem_even_if_the_first_page_always_fails() 
     assert_eq!(play(visitors, |_| 200), [None]);
     assert_eq!(play(visitors, |_| 500), [None]);
 }
+
+#[test]
+fn api_with_one_client_and_new_paths_fails_and_recovers() {
+    for status in [500, 499] {
+        let client = |second| {
+            let path = format!("/orders/{second}");
+            vec![if (10..200).contains(&second) {
+                example("a", &path, status, 3)
+            } else {
+                example("a", &path, 200, 0)
+            }]
+        };
+        assert_eq!(play(client, |_| 404), [None, Some(Warning), Some(Critical), None]);
+    }
+}
+
+#[test]
+fn broken_page_counts_however_rare_its_visits() {
+    let shop = |second: u64| {
+        let mut requests =
+            Vec::from_iter((0..20).map(|client| example(&client.to_string(), "/", 200, 0)));
+        requests.push(example("a", "/checkout", if second < 10 { 200 } else { 500 }, 0));
+        requests
+    };
+    assert_eq!(play(shop, |_| 200), [None, Some(Warning)]);
+    let rare = |second: u64| {
+        Vec::from_iter(
+            second.is_multiple_of(40).then(|| example(&second.to_string(), "/cart", 500, 0)),
+        )
+    };
+    assert!(play(rare, |_| 200).contains(&Some(Critical)));
+}
+
+#[test]
+fn site_that_has_never_answered_is_down_once_a_visitor_gives_up() {
+    assert_eq!(play(|_| vec![example("a", "/", 0, 3)], |_| 499), [None]);
+    assert_eq!(
+        play(|_| vec![example("b", "/", 499, 5), example("a", "/", 0, 3)], |_| 499),
+        [Some(Critical)]
+    );
+}
+
+#[test]
+fn next_leader_ends_a_problem_only_when_its_page_works() {
+    let page = |status, seconds| vec![example("a", "GET shop/cart", status, seconds); 3];
+    let now = Time(100_000);
+    let mut first = Site::default();
+    first.observe([page(200, 0), page(499, 3)].concat(), now);
+    let mut next = Site::inherited(&first.judge(1, now).unwrap().1);
+    next.observe_probes(&[example("probe", "GET shop/", 200, 0)], now);
+    assert!(next.judge(1, now).is_some());
+    next.observe(page(499, 3), now);
+    assert!(next.judge(1, now).unwrap().0 >= Warning);
+    next.observe(page(200, 0), now);
+    assert_eq!(next.judge(1, now), None);
+}

@@ -25,6 +25,8 @@ pub(super) struct Evidence {
     latest: Counts,
     side_by_side: Comparison,
     alone: Counts,
+    /// All answers of the new and the old tasks.
+    totals: [Counts; 2],
 }
 
 #[derive(Default)]
@@ -40,9 +42,12 @@ struct Comparison {
 impl Evidence {
     pub(super) fn add_baseline(&mut self, old: Counts) {
         self.baseline += old;
+        self.totals[1] += old;
     }
 
     pub(super) fn add_side_by_side(&mut self, new: Counts, old: Counts) {
+        self.totals[0] += new;
+        self.totals[1] += old;
         self.period[0] += new;
         self.period[1] += old;
         if self.period[0].requests == 0 {
@@ -57,6 +62,12 @@ impl Evidence {
     /// Adds answers that can only be compared with earlier ones.
     pub(super) fn add_alone(&mut self, new: Counts) {
         self.alone += new;
+        self.totals[0] += new;
+    }
+
+    /// Returns the rise of the share of errors, which may be chance.
+    pub(super) fn rise(&self) -> f64 {
+        self.totals[0].error_ratio() - self.totals[1].error_ratio()
     }
 
     /// Returns the figures of a release whose share of errors is higher by more than `limit`.
@@ -69,8 +80,13 @@ impl Evidence {
         let mut over_time = Comparison::default();
         over_time.add(self.alone, Counts { requests, ..worst });
         over_time.old = worst;
+        // While the old tasks have no error at all, no common cause needs to be told apart.
+        let mut pooled = Comparison::default();
+        if let [new, old @ Counts { errors: 0, requests: JUDGED_FROM.., .. }] = self.totals {
+            pooled.add(new, old);
+        }
         let Comparison { new, old, .. } =
-            [&self.side_by_side, &over_time].into_iter().find(|it| it.exceeds(limit))?;
+            [&self.side_by_side, &over_time, &pooled].into_iter().find(|it| it.exceeds(limit))?;
         Some(format!(
             "the new release failed {} of {} requests, the old one {} of {}",
             new.errors, new.requests, old.errors, old.requests

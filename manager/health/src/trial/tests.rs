@@ -21,7 +21,7 @@ fn play(
         if trial.verdict(0.05).is_some() {
             return Some(second);
         }
-        if second >= 5 && !trial.is_in_doubt(now) {
+        if second >= 5 && !trial.is_in_doubt(0.05, now) {
             return None;
         }
     }
@@ -75,4 +75,17 @@ fn one_stranger_takes_back_nothing_and_many_do() {
 fn long_poll_is_no_failure() {
     let before = [example("a", "/poll", 200, 0), example("a", "/poll", 499, 20)];
     assert_eq!(play(&before, [200; 2], |_| vec![example("a", "/poll", 499, 25); 10]), None);
+}
+
+#[test]
+fn api_with_one_client_and_new_paths_is_judged() {
+    let client = |second| vec![example("a", &format!("/orders/{second}"), 500, 0)];
+    assert_eq!(play(&[example("a", "/orders/999", 200, 0)], [404; 2], client), Some(15));
+}
+
+#[test]
+fn raised_share_holds_the_release_until_it_is_beyond_chance() {
+    let visitor =
+        |_| [500, 200, 200, 200, 200].map(|status| example("a", "/cart", status, 0)).to_vec();
+    assert!(play(&vec![example("a", "/cart", 200, 0); 100], [200; 2], visitor) > Some(5));
 }

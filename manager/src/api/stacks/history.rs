@@ -61,9 +61,14 @@ pub(super) fn releases<'a>(state: &'a State, stack: &str) -> Result<&'a [StackRe
     })
 }
 
-pub(super) fn to_wire(state: &State, stack: &str) -> Result<Vec<v1::StackRelease>, Status> {
+pub(super) fn to_wire(
+    state: &State,
+    stack: &str,
+    broken: &BTreeSet<weft_model::ServiceId>,
+) -> Result<Vec<v1::StackRelease>, Status> {
     let all = releases(state, stack)?;
     let has_failed = progress(state, stack) == Some(Progress::Failed);
+    let is_broken = state.stack_services(stack).any(|service| broken.contains(&service.id));
     let restored = all[..all.len() - 1]
         .iter()
         .rposition(|release| has_failed && !release.failed && runs(state, release));
@@ -76,6 +81,7 @@ pub(super) fn to_wire(state: &State, stack: &str) -> Result<Vec<v1::StackRelease
             None | Some(Progress::Failed) => "failed",
             Some(Progress::Updating) => "updating",
             Some(Progress::Paused) => "paused",
+            Some(Progress::Current) if is_broken => "failed",
             Some(Progress::Current) => "current",
         };
         let changed = release

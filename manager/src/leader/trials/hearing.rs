@@ -14,7 +14,7 @@ use weft_manager_health::{
     request::Request,
     trial::{Stage, Trial},
 };
-use weft_model::{Service, State, Task, TaskId, TaskState, stack};
+use weft_model::{Service, ServiceId, State, Task, TaskId, TaskState, stack};
 
 use crate::shared::{
     Core,
@@ -36,6 +36,8 @@ pub(super) struct Hearing {
     /// When each new task was first seen to serve.
     serving_since: BTreeMap<TaskId, Instant>,
     probed: BTreeSet<TaskId>,
+    /// The services of the stack that were down at the start, and so explain no new failure.
+    down_before: Option<BTreeSet<ServiceId>>,
     last_probe: Option<Instant>,
     /// Whether a probe has begun after the end of the last old task.
     has_probed_alone: bool,
@@ -66,8 +68,13 @@ impl Hearing {
             false => Stage::OnlyNew,
         };
         // Without old tasks to compare with, the outage of a database would count against the release.
-        let is_excused = stage != Stage::SideBySide
-            && members(&state, service).any(|member| is_down(&state, member));
+        let down = BTreeSet::from_iter(
+            members(&state, service)
+                .filter(|member| is_down(&state, member))
+                .map(|member| member.id),
+        );
+        let down_before = self.down_before.get_or_insert_with(|| down.clone());
+        let is_excused = stage != Stage::SideBySide && !down.is_subset(down_before);
         let is_first = self.last_probe.is_none();
         let split = |requests: Vec<Request>| -> (Vec<_>, Vec<_>) {
             let counted = requests
@@ -116,7 +123,13 @@ impl Hearing {
             });
             tasks.truncate(PROBED_MAX);
             tasks.extend(old.into_iter().take(2));
-            calls.push(async move { core.probe(route, &tasks).await });
+            calls.push(async move {
+                let probes = core.probe(route, &tasks).await;
+                if let Some(site) = core.health.memory().sites.get_mut(route) {
+                    probes.iter().for_each(|probe| site.learn(probe));
+                }
+                probes
+            });
         }
         let probes = join_all(calls).await.concat();
         self.probed.extend(probes.iter().filter_map(|probe| probe.task));
@@ -130,7 +143,7 @@ impl Hearing {
     }
 
     fn clearance(&self, core: &Core, service: &Service, new: &[&Task]) -> Clearance {
-        if self.trial.is_in_doubt(core.clock.now()) {
+        if self.trial.is_in_doubt(limit(service), core.clock.now()) {
             return Clearance::default();
         }
         let is_routed = !service.spec.routes.is_empty();
@@ -146,6 +159,10 @@ impl Hearing {
             may_finish: is_routed || is_canary || self.has_probed_alone || has_waited,
         }
     }
+}
+
+pub(super) fn limit(service: &Service) -> f64 {
+    service.spec.max_errors_ppm.map_or(1.0, weft_proto::convert::service::ratio)
 }
 
 fn ready<'a>(state: &'a State, service: &Service) -> impl Iterator<Item = &'a Task> {

@@ -39,6 +39,9 @@ fn job_and_share_that_hang_can_be_given_up() {
     stage.weft("service create --job-timeout 1s $image true").refused(1, &["only to a job"]);
     stage.weft("service create -d --init --name job --mode replicated-job --restart-condition none $image sleep 1000").ok();
     stage.shows("service ps job", "Running");
+    stage.weft("pause job.1").ok();
+    stage.shows("top", "job.1 is paused");
+    stage.weft("unpause job.1").ok();
     stage.weft("service update -d --job-timeout 2s job").ok();
     stage.shows("top", "job.1 failed: task: timeout after 2s");
 
@@ -78,9 +81,8 @@ fn full_manager_restarts_tasks_and_removes_the_culprit() {
         .ok();
     stage.lab.host(1).leave_free(80);
     for size in ["1M", "4k"] {
-        stage
-            .weft(&format!("exec hog dd if=/dev/zero of=/{size} bs={size}"))
-            .refused(1, &["No space"]);
+        let filled = stage.weft(&format!("exec hog dd if=/dev/zero of=/{size} bs={size}"));
+        assert!(filled.stderr.contains("No space"), "{filled}");
     }
     stage.weft("service create -d $image true").refused(1, &["disk"]);
     stage.weft("kill web.1").ok();

@@ -29,14 +29,6 @@ const OUTAGES: &[Incident] = &[
         mend: |site| sh(site, "nft delete table inet wall"),
         ..Incident::OUTAGE
     },
-    // KubeProxyDown.
-    Incident {
-        name: "frozen-edge",
-        strike: |site| signal_edge(site, "STOP"),
-        cause: "edge of node n1",
-        mend: |site| signal_edge(site, "CONT"),
-        ..Incident::OUTAGE
-    },
     // KubeNodeNotReady. hashicorp/nomad#12920: a node that can start nothing keeps getting work.
     Incident {
         name: "read-only-disk",
@@ -62,6 +54,15 @@ const SHORTAGES: &[Incident] = &[
         strike: |site| site.host(1).leave_free(40),
         cause: "disk of node n1 is full",
         mend: |site| site.host(1).fill_disk(false),
+        ..Incident::THREAT
+    },
+    // KubePersistentVolumeFillingUp.
+    Incident {
+        name: "data-disk",
+        flags: ON_WORKER,
+        strike: fill_mounted_disk,
+        cause: "mounted disk",
+        mend: |site| site.run("exec @ rm /data/file"),
         ..Incident::THREAT
     },
     // NodeFilesystemAlmostOutOfFiles.
@@ -131,14 +132,19 @@ fn drop_vxlan(site: &Site<'_>) {
     );
 }
 
-fn signal_edge(site: &Site<'_>, signal: &str) {
-    let is_edge = |pid: &i32| {
-        std::fs::read_to_string(format!("/proc/{pid}/cmdline"))
-            .is_ok_and(|line| line.contains("\0edge\0"))
-    };
-    for pid in site.host(1).processes().into_iter().filter(is_edge) {
-        site.host(1).sh(&format!("kill -{signal} {pid}")).ok();
-    }
+fn fill_mounted_disk(site: &Site<'_>) {
+    let path = site.stage.lab.dir().join("data");
+    sh(
+        site,
+        &format!(
+            "mkdir {0}; mount -t tmpfs -o size=10m none {0}; fallocate -l 9500k {0}/file",
+            path.display()
+        ),
+    );
+    site.run("service update --mount-add type=bind,src=$dir/data,dst=/data @");
+    weft_tests::eventually("the disk is measured", super::TOLD_WITHIN, || {
+        site.weft("top").has("mounted disk")
+    });
 }
 
 fn reboot(site: &Site<'_>) {

@@ -56,6 +56,18 @@ const TABLE: &[Incident] = &[
     },
     // TargetDown.
     Incident {
+        name: "cut-pages",
+        strike: |site| site.set_mode("cut"),
+        cause: "gets 502",
+        ..Incident::OUTAGE
+    },
+    Incident {
+        name: "stalled-pages",
+        strike: |site| site.set_mode("stall"),
+        cause: "no answer",
+        ..Incident::OUTAGE
+    },
+    Incident {
         name: "dying-workers",
         strike: |site| site.set_mode("reset"),
         cause: "gets 502",

@@ -143,9 +143,14 @@ impl Visits {
 fn get(site: &str, path: &str, patience: Duration) -> io::Result<u16> {
     let mut stream = TcpStream::connect_timeout(&([10, 99, 0, 1], 80).into(), patience)?;
     stream.set_read_timeout(Some(patience))?;
-    stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: {site}.test\r\n\r\n").as_bytes())?;
+    stream.write_all(
+        format!("GET {path} HTTP/1.1\r\nHost: {site}.test\r\nConnection: close\r\n\r\n").as_bytes(),
+    )?;
     let mut start = [0; 12];
     stream.read_exact(&mut start)?;
+    if io::read_to_string(stream)?.ends_with("half") {
+        return Err(io::ErrorKind::UnexpectedEof.into());
+    }
     String::from_utf8_lossy(&start[9..]).parse().map_err(io::Error::other)
 }
 

@@ -22,12 +22,20 @@ impl Embedded {
         }
         let layout = self.layout(id);
         self.blocking(move |_| match paused {
-            true => applied.freeze(true).map_err(Error::os("cannot freeze the container")),
+            true => std::fs::write(layout.was_paused(), "")
+                .and_then(|()| applied.freeze(true))
+                .map_err(Error::os("cannot freeze the container")),
             false => thaw(&applied, &layout),
         })
         .await?;
         self.announce(id, if paused { "pause" } else { "unpause" }, &[]);
         Ok(())
+    }
+
+    /// Returns whether a user keeps a container paused. It is cheap for one that never was.
+    pub fn is_paused(&self, id: &ContainerId) -> bool {
+        self.layout(id).was_paused().exists()
+            && self.kept_running(id).is_ok_and(|kept| kept.applied.is_frozen())
     }
 
     /// Lets a paused container act on a signal that ends it.
