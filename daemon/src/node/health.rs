@@ -74,8 +74,18 @@ impl Node {
     }
 
     fn start_error(&self) -> String {
-        let directories = [&self.settings.state_dir, &self.settings.run_dir];
-        directories.into_iter().find_map(|path| resources::start_error(path)).unwrap_or_default()
+        let state_dir = &self.settings.state_dir;
+        let is_stalled = resources::is_stalled(state_dir);
+        if let Some(manager) = self.manager() {
+            weft_manager::api::problems::note_stalled_disk(&manager, is_stalled);
+        }
+        if is_stalled {
+            return format!("the disk of {} does not answer", state_dir.display());
+        }
+        [state_dir, &self.settings.run_dir]
+            .into_iter()
+            .find_map(|path| resources::start_error(path))
+            .unwrap_or_default()
     }
 }
 

@@ -16,6 +16,8 @@ pub struct Standing {
     pub lacks_vote: bool,
     /// Whether it has said that its daemon stops, as at a reboot.
     pub has_announced_stop: bool,
+    /// Whether its heartbeats have stopped, whatever the state says.
+    pub is_unheard: bool,
     pub is_store_full: bool,
     /// The restrictions that it may not enforce.
     pub unenforced: Option<String>,
@@ -51,6 +53,13 @@ pub fn judge(node: &Node, standing: &Standing, now: Time) -> Vec<Problem> {
                 ..subject.problem("away", severity, text, doctor())
             },
         );
+    } else if standing.is_unheard {
+        problems.push(subject.problem(
+            "away",
+            Severity::Critical,
+            format!("{subject} is recorded as ready, but does not answer"),
+            doctor(),
+        ));
     } else if standing.lacks_vote {
         problems.push(subject.problem(
             "vote",

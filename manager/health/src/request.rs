@@ -111,8 +111,7 @@ pub(crate) fn digest(value: impl Hash) -> u64 {
 /// What has worked.
 #[derive(Default)]
 pub(crate) struct Experience {
-    /// How long the answer of each page may take. It keeps a long poll from counting as a failure.
-    pages: BTreeMap<u64, Duration>,
+    pages: BTreeMap<u64, Pace>,
     observations: BTreeSet<u64>,
     /// The clients of an API seldom ask for one path twice.
     families: BTreeMap<u64, Family>,
@@ -120,21 +119,42 @@ pub(crate) struct Experience {
 
 #[derive(Default)]
 struct Family {
-    longest: Duration,
+    pace: Pace,
     /// The pages that have failed since its last success.
     failing: BTreeSet<u64>,
+}
+
+/// How long the recent answers of a page took. It keeps a long poll from counting as a failure.
+#[derive(Clone, Copy, Default)]
+struct Pace {
+    longest: Duration,
+    mean: Duration,
+}
+
+impl Pace {
+    fn add(&mut self, duration: Duration) {
+        self.longest = duration.max(self.longest.mul_f64(0.98));
+        self.mean = (3 * self.mean + duration) / 4;
+    }
+
+    /// One slow answer excuses a long wait, but not for long the visitors who give up.
+    fn is_exceeded_by(self, request: &Request) -> bool {
+        match request.outcome() {
+            Outcome::Abandoned => request.duration > self.longest.min(4 * self.mean).max(IMPATIENT),
+            Outcome::Waiting => request.duration > self.longest.max(IMPATIENT),
+            _ => false,
+        }
+    }
 }
 
 impl Experience {
     pub fn learn(&mut self, answered: &Request) {
         let page = digest(&answered.page);
-        let longest = self.pages.entry(page).or_default();
-        *longest = answered.duration.max(longest.mul_f64(0.98));
+        self.pages.entry(page).or_default().add(answered.duration);
         self.observations.insert(answered.observation());
         if answered.status < 400 {
             self.observations.insert(digest((&answered.client, answered.family())));
-            let family = self.families.entry(digest(answered.family())).or_default();
-            family.longest = answered.duration.max(family.longest.mul_f64(0.98));
+            self.families.entry(digest(answered.family())).or_default().pace.add(answered.duration);
         }
         // The newest digest chooses the half to forget, so that no page is always the victim.
         if self.pages.len() > KEPT {
@@ -151,8 +171,7 @@ impl Experience {
     /// Follows the failures in a row of a family that has worked. Returns whether this may be one.
     pub fn follow_family(&mut self, request: &Request) -> bool {
         let Some(family) = self.families.get_mut(&digest(request.family())) else { return false };
-        let is_late = request.is_unanswered() && request.duration > family.longest.max(IMPATIENT);
-        let is_suspect = is_late || request.outcome() == Outcome::Error;
+        let is_suspect = family.pace.is_exceeded_by(request) || request.outcome() == Outcome::Error;
         if request.is_answered() {
             family.failing.clear();
         } else if is_suspect && family.failing.len() < FAMILY_FAILS {
@@ -177,21 +196,21 @@ impl Experience {
     /// Takes a wait as usual for its page.
     pub fn excuse(&mut self, unanswered: &Request) {
         let of_family =
-            self.families.get_mut(&digest(unanswered.family())).map(|family| &mut family.longest);
-        for longest in self.pages.get_mut(&digest(&unanswered.page)).into_iter().chain(of_family) {
-            *longest = (2 * unanswered.duration).max(*longest);
+            self.families.get_mut(&digest(unanswered.family())).map(|family| &mut family.pace);
+        for pace in self.pages.get_mut(&digest(&unanswered.page)).into_iter().chain(of_family) {
+            pace.add(2 * unanswered.duration);
         }
     }
 
-    fn longest(&self, request: &Request) -> Option<Duration> {
+    fn pace(&self, request: &Request) -> Option<Pace> {
         self.pages
             .get(&digest(&request.page))
             .copied()
-            .or_else(|| Some(self.failing_family(request)?.longest))
+            .or_else(|| Some(self.failing_family(request)?.pace))
     }
 
     pub fn knows_page(&self, request: &Request) -> bool {
-        self.longest(request).is_some()
+        self.pace(request).is_some()
     }
 
     /// Returns whether the request would have worked before, so that each repetition is evidence.
@@ -203,16 +222,19 @@ impl Experience {
 
     /// Returns whether a request has waited for longer than any recent answer of its page.
     pub fn is_slow(&self, request: &Request) -> bool {
-        request.is_unanswered()
-            && request.duration > self.longest(request).unwrap_or_default().max(IMPATIENT)
+        self.pace(request).unwrap_or_default().is_exceeded_by(request)
+    }
+
+    pub fn is_overdue(&self, request: &Request) -> bool {
+        self.pace(request).is_some_and(|pace| request.duration > OVERDUE.max(2 * pace.longest))
     }
 
     pub fn has_failed(&self, request: &Request) -> bool {
-        match (request.outcome(), self.longest(request)) {
-            (Outcome::Error, _) => true,
-            (Outcome::Abandoned, Some(_)) => self.is_slow(request),
-            (Outcome::Waiting, Some(longest)) => request.duration > OVERDUE.max(2 * longest),
-            _ => false,
+        match request.outcome() {
+            Outcome::Error => true,
+            Outcome::Abandoned => self.knows_page(request) && self.is_slow(request),
+            Outcome::Waiting => self.is_overdue(request),
+            Outcome::Answered | Outcome::Unsupported => false,
         }
     }
 }

@@ -87,6 +87,13 @@ impl Site {
         self.window.drain(..old.min(self.window.len().saturating_sub(QUIET_REQUESTS)));
         let mut has_new_failure = false;
         for request in requests {
+            // While the first page hangs too, a very late answer is no long poll, and no recovery.
+            if request.is_answered()
+                && !self.failed_probes.is_empty()
+                && self.experience.is_overdue(&request)
+            {
+                continue;
+            }
             self.experience.follow_family(&request);
             let has_failed = self.experience.has_failed(&request);
             has_new_failure |= has_failed;
@@ -170,7 +177,7 @@ impl Site {
 
     pub fn needs_probe(&self, now: Time) -> bool {
         !self.failed_probes.is_empty()
-            || self.episode.as_ref().is_some_and(|episode| episode.shows_in_probes)
+            || self.episode.as_ref().is_some_and(Episode::shows_in_probes)
             || self.suspect.is_some()
                 && (now.since(self.probed) >= PROBE_PAUSE || now < self.probed)
     }
@@ -196,7 +203,7 @@ impl Site {
         self.has_lost_visitor = false;
         self.has_served_since_probe = false;
         if let Some(episode) = &mut self.episode {
-            episode.shows_in_probes |= episode.is_inherited_for(&probes[0]);
+            episode.compare_with(&probes[0]);
             episode.add_probe(self.failed_probes.is_empty());
         }
         self.end_if_healed();

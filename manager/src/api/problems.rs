@@ -11,6 +11,8 @@ use crate::{dispatcher::stopped::STOPPED, manager::Manager};
 
 /// Size of a typical report of a node.
 const REPORT_BYTES: u64 = 4096;
+/// A leader that can write has recorded a node's silence long before this.
+const UNHEARD: std::time::Duration = std::time::Duration::from_secs(15);
 const MINUTE_MILLIS: u64 = 60_000;
 
 #[tonic::async_trait]
@@ -39,6 +41,11 @@ impl ProblemService for Api {
     }
 }
 
+/// Tells a manager of a fault of its own disk, which keeps the node's report out of the log.
+pub fn note_stalled_disk(manager: &Manager, is_stalled: bool) {
+    manager.core.health.memory().is_disk_stalled = is_stalled;
+}
+
 /// Some problems name the objects of other stacks.
 fn is_for_user(problem: &Problem, visible: &State) -> bool {
     let mut services =
@@ -62,6 +69,18 @@ pub fn all(manager: &Manager) -> Vec<Problem> {
     let state = manager.core.store.view();
     let now = manager.core.clock.now();
     let mut problems = of_nodes(manager, &state, now);
+    if let Some(own) = state.node(manager.node()).filter(|_| memory.is_disk_stalled) {
+        let name = &own.description.hostname;
+        let text = format!(
+            "the disk of manager {name} does not answer, so the states of nodes and tasks are unknown"
+        );
+        problems.push(Subject::new("cluster", "state").problem(
+            "stall",
+            Severity::Critical,
+            text,
+            format!("on {name}: dmesg"),
+        ));
+    }
     problems.extend(memory.services.review(&state, now).cloned());
     problems.extend(health::paths::judge(&state));
     problems.extend(health::expiry::judge(&state, now));
@@ -101,6 +120,7 @@ fn exists(state: &State, subject: &Subject) -> bool {
 
 fn of_nodes(manager: &Manager, state: &State, now: Time) -> Vec<Problem> {
     let status = manager.store().status();
+    let heard = manager.core.sessions.heard();
     let mut problems = Vec::new();
     for node in state.nodes() {
         let as_manager =
@@ -108,6 +128,8 @@ fn of_nodes(manager: &Manager, state: &State, now: Time) -> Vec<Problem> {
         let standing = Standing {
             lacks_vote: as_manager
                 .is_some_and(|own| !own.voter || own.reachability() != v1::Reachability::Reachable),
+            is_unheard: manager.is_leader()
+                && heard.get(&node.id).is_some_and(|at| at.elapsed() > UNHEARD),
             has_announced_stop: node.message == STOPPED,
             is_store_full: status.short_of_room.contains(&node.number),
             unenforced: guards::unenforced(manager, state, node),

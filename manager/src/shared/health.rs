@@ -24,6 +24,7 @@ pub(crate) struct Health {
 pub(crate) struct Memory {
     pub services: Services,
     pub recurrence: Recurrence,
+    pub is_disk_stalled: bool,
     /// By the name of the route.
     pub sites: BTreeMap<String, Site>,
     /// Since when each edge has not answered.

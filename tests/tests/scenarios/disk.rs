@@ -182,6 +182,19 @@ impl Drop for Frozen<'_> {
 }
 
 #[test]
+fn only_manager_names_its_stalled_disk() {
+    let lab = Lab::new("disk-frozen", 1);
+    start_on(&lab, EXT4);
+    let host = lab.host(1);
+    let frozen = Frozen::new(host);
+    eventually("top names the disk", PATIENCE * 2, || {
+        host.cli("top").has("the disk of manager n1 does not answer")
+    });
+    drop(frozen);
+    eventually("the problem ends", PATIENCE, || host.cli("top").has("are healthy"));
+}
+
+#[test]
 fn worker_with_a_stalled_disk_stays_ready() {
     let lab = Lab::new("disk-stall", 3);
     let [manager, stalled, lost] = [1, 2, 3].map(|n| lab.host(n));

@@ -4,6 +4,9 @@ use std::{
     fs,
     io::ErrorKind,
     path::{Path, PathBuf},
+    sync::Mutex,
+    thread::{self, JoinHandle},
+    time::{Duration, Instant},
 };
 
 use nix::sys::statvfs::statvfs;
@@ -17,6 +20,8 @@ const HYSTERESIS: u32 = 2;
 /// A container's directories and configuration need this much.
 const START_BYTES: u64 = 256 << 10;
 const START_INODES: u64 = 32;
+/// A snapshot of a disk freezes it for some seconds.
+const STALLED: Duration = Duration::from_secs(15);
 
 /// Returns why no container can start with its files in this directory.
 pub fn start_error(directory: &Path) -> Option<String> {
@@ -35,6 +40,19 @@ pub fn start_error(directory: &Path) -> Option<String> {
         _ => return None,
     };
     Some(format!("the disk of {} {reason}", directory.display()))
+}
+
+/// Returns whether the disk of the state directory has been blocking writers for long. Call it regularly.
+pub fn is_stalled(state_dir: &Path) -> bool {
+    static ATTEMPT: Mutex<Option<(Instant, JoinHandle<()>)>> = Mutex::new(None);
+    let mut attempt = crate::mutex::lock(&ATTEMPT);
+    if attempt.as_ref().is_none_or(|(_, thread)| thread.is_finished()) {
+        // The removal of a missing file waits as a write does, and wears no disk.
+        let missing = state_dir.join("missing");
+        let thread = thread::Builder::new().spawn(|| drop(fs::remove_file(missing)));
+        *attempt = thread.ok().map(|thread| (Instant::now(), thread));
+    }
+    attempt.as_ref().is_some_and(|(began, _)| began.elapsed() > STALLED)
 }
 
 /// Root may use reserved blocks, but not all that count as free.

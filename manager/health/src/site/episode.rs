@@ -27,8 +27,12 @@ pub(super) struct Episode {
     failed_version: Option<u64>,
     text: String,
     pub is_outage: bool,
-    /// Whether a probe has failed too, so that probes can show the end.
-    pub shows_in_probes: bool,
+    /// Whether a probe has failed too, and whether the last one has passed.
+    has_failed_probe: bool,
+    has_passed_probe: bool,
+    /// Whether the pages have failed while probes passed. A restart in between does not repair them.
+    is_beyond_probes: bool,
+    is_inherited: bool,
 }
 
 impl Episode {
@@ -38,13 +42,23 @@ impl Episode {
         Self {
             pages: family.iter().chain([&failed.page]).map(digest).collect(),
             text: format!("has failed: {} gets no good answer", failed.page),
+            is_inherited: true,
+            is_beyond_probes: true,
             ..Self::default()
         }
     }
 
-    /// Returns whether this leader has seen no failure, and a request has the page that had failed.
-    pub fn is_inherited_for(&self, request: &Request) -> bool {
-        self.failures == 0 && self.pages.contains(&digest(&request.page))
+    /// Returns whether probes can show the end.
+    pub fn shows_in_probes(&self) -> bool {
+        self.has_failed_probe && !self.is_beyond_probes
+    }
+
+    /// An inherited failure of the probed page counts as that of a probe.
+    pub fn compare_with(&mut self, probe: &Request) {
+        if std::mem::take(&mut self.is_inherited) && self.pages.contains(&digest(&probe.page)) {
+            self.has_failed_probe = true;
+            self.is_beyond_probes = false;
+        }
     }
 
     pub fn describe(&mut self, failures: &[&Request], requests: usize, experience: &Experience) {
@@ -75,15 +89,17 @@ impl Episode {
             self.last_failure = at;
             self.failed_version = request.spec_version;
             // Without a task, every page fails.
-            self.shows_in_probes |= request.task.is_none() && matches!(request.status, 502 | 503);
+            self.has_failed_probe |= request.task.is_none() && matches!(request.status, 502 | 503);
+            self.is_beyond_probes |= self.has_passed_probe && !self.has_failed_probe;
         } else {
             self.run += 1;
         }
     }
 
     pub fn add_probe(&mut self, has_passed: bool) {
-        self.shows_in_probes |= !has_passed;
-        self.run += u64::from(has_passed && self.shows_in_probes);
+        self.has_failed_probe |= !has_passed;
+        self.has_passed_probe = has_passed;
+        self.run += u64::from(has_passed && self.shows_in_probes());
     }
 
     pub fn is_partial(&self) -> bool {

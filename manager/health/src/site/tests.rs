@@ -120,10 +120,22 @@ fn next_leader_ends_a_problem_only_when_its_page_works() {
     let mut first = Site::default();
     first.observe([page(200, 0), page(499, 3)].concat(), now);
     let mut next = Site::inherited(&first.judge(1, now).unwrap().1);
+    next.observe_no_tasks();
     next.observe_probes(&[example("probe", "GET shop/", 200, 0)], now);
     assert!(next.judge(1, now).is_some());
     next.observe(page(499, 3), now);
     assert!(next.judge(1, now).unwrap().0 >= Warning);
     next.observe(page(200, 0), now);
     assert_eq!(next.judge(1, now), None);
+}
+
+#[test]
+fn slow_answers_neither_hide_a_hang_nor_end_it() {
+    let visitor = |second| match second {
+        0 => vec![example("a", "/", 200, 12)],
+        1..20 => vec![example("a", "/", 200, 0)],
+        20..50 => vec![example("a", "/", 499, 5)],
+        _ => vec![example("a", "/", 200, 25)],
+    };
+    assert_eq!(play(visitor, |_| 499), [None, Some(Critical)]);
 }

@@ -26,6 +26,8 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(3);
 const PROBED_ROUTES_MAX: usize = 4;
 /// Time after which a task that no edge can probe goes without.
 const UNPROBED_MAX: Duration = Duration::from_secs(5);
+/// Time for which the new tasks get all requests. Beside the old ones, they may have missed a page.
+const ALONE: Duration = Duration::from_secs(3);
 /// Longest wait for the end of the old tasks, after the start of the last new one.
 const OVERLAP_MAX: Duration = Duration::from_secs(20);
 
@@ -41,6 +43,8 @@ pub(super) struct Hearing {
     last_probe: Option<Instant>,
     /// Whether a probe has begun after the end of the last old task.
     has_probed_alone: bool,
+    /// When visitors were last seen while old tasks served.
+    last_shared_visit: Option<Instant>,
 }
 
 /// A route by which the release is judged.
@@ -99,6 +103,9 @@ impl Hearing {
 
         let routes = Vec::from_iter(fronts.iter().map(|front| front.route.clone()));
         let sample = self.reader.read(core, &routes).await;
+        if !old.is_empty() && !sample.requests.is_empty() {
+            self.last_shared_visit = Some(Instant::now());
+        }
         let (of_new, of_old) = split(sample.requests.into_values().flatten().collect());
         self.trial.observe(
             if is_first && !is_routed { Stage::OnlyOld } else { stage },
@@ -149,14 +156,16 @@ impl Hearing {
         let is_routed = !service.spec.routes.is_empty();
         let is_canary = service.update.as_ref().is_some_and(|update| update.pause_after > 0);
         let has_waited = self.serving_since.values().all(|since| since.elapsed() > OVERLAP_MAX);
+        // A proxy in front of the service may keep to the old tasks for as long as they run.
+        let has_served_alone = (is_routed || self.has_probed_alone)
+            && self.last_shared_visit.is_none_or(|last| last.elapsed() > ALONE);
         Clearance {
             tasks: new
                 .iter()
                 .map(|task| task.id)
                 .filter(|task| !is_routed || self.is_probed(*task))
                 .collect(),
-            // A proxy in front of the service may keep to the old tasks for as long as they run.
-            may_finish: is_routed || is_canary || self.has_probed_alone || has_waited,
+            may_finish: has_served_alone || is_canary || has_waited,
         }
     }
 }

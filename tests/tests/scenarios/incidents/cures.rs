@@ -38,7 +38,7 @@ fn job_and_share_that_hang_can_be_given_up() {
     let host = stage.lab.host(1);
     stage.weft("service create --job-timeout 1s $image true").refused(1, &["only to a job"]);
     stage.weft("service create -d --init --name job --mode replicated-job --restart-condition none $image sleep 1000").ok();
-    stage.shows("service ps job", "Running");
+    stage.shows("service ps --format {{.CurrentState}} job", "Running");
     stage.weft("pause job.1").ok();
     stage.shows("top", "job.1 is paused");
     stage.weft("unpause job.1").ok();
