@@ -11,7 +11,7 @@ use crate::{
 /// Maximum edit distance between a mistyped key and the one that is suggested.
 const TYPOS_MAX: usize = 2;
 /// Maximum number of keys that a hint lists.
-const LISTED_MAX: usize = 7;
+const LISTED_MAX: usize = 8;
 
 /// Keys, separated by spaces, with the shape of their values.
 pub(crate) type Keys = &'static [(&'static str, Shape)];

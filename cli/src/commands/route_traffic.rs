@@ -28,10 +28,8 @@ const STATS: Columns = Columns {
         ("Errors", "5XX"),
         ("P50", "P50"),
         ("P99", "P99"),
-        ("Abandoned", "GIVEN UP"),
-        ("Waiting", "WAITING"),
     ],
-    more: &[],
+    more: &[("Abandoned", "GIVEN UP"), ("Waiting", "WAITING")],
     id: "Name",
 };
 const REQUESTS: Columns = Columns {
@@ -54,18 +52,27 @@ const POLL: Duration = Duration::from_millis(500);
 pub(super) async fn stats(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Result {
     let filters = Filters::new(&args.filters, &["name", "service"])?;
     let answer = call!(client, "route stats", routes.list(v1::ListRoutesRequest { stats: true }))?;
+    let mut notices = answer.notices;
     let rows = answer.routes.iter().filter_map(|route| {
         let name = route.spec.as_ref()?.name.clone();
         let is_wanted = filters.prefix_of("name", &name) && filters.word("service", &route.service);
+        if let Some(v1::RouteStats { abandoned, waiting, .. }) = route.stats
+            && is_wanted
+            && (abandoned > 0 || waiting > 0)
+        {
+            notices.push(format!(
+                "{name}: {abandoned} more requests were given up, and {waiting} still wait"
+            ));
+        }
         is_wanted
             .then(|| row(STATS, [name].into_iter().chain(figures(route)).chain(unanswered(route))))
     });
     list::print(STATS, &Vec::from_iter(rows), style(args), context.out)?;
-    print_notices(&answer.notices, context)
+    print_notices(&notices, context)
 }
 
 fn row(columns: Columns, cells: impl IntoIterator<Item = String>) -> Row {
-    Row::new(columns.shown.iter().map(|(key, _)| *key).zip(cells))
+    Row::new(columns.shown.iter().chain(columns.more).map(|(key, _)| *key).zip(cells))
 }
 
 pub(super) async fn logs(

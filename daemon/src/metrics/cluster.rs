@@ -183,23 +183,27 @@ pub fn problems(manager: &Manager) -> [Family; 3] {
     // An object may have several problems, and two nodes may have one name.
     let mut each = BTreeMap::new();
     let mut causes = BTreeMap::new();
-    for problem in weft_manager::api::problems::all(manager)
-        .iter()
-        .filter(|problem| problem.severity > Severity::Note)
-    {
+    for problem in weft_manager::api::problems::all(manager) {
         let mut labels =
             vec![("kind", problem.subject.kind.to_owned()), ("name", problem.subject.name.clone())];
-        if problem.needs_action() {
-            each.insert(labels.clone(), 1.0);
+        // Every rollback has a series. That of one by hand is 0.
+        if problem.needs_action() || problem.subject.kind == "rollback" {
+            each.insert(labels.clone(), f64::from(problem.needs_action()));
         }
-        labels.extend([
-            ("cause", problem.cause.clone()),
-            ("severity", word(problem.severity).to_owned()),
-        ]);
-        causes.insert(labels, 1.0);
+        if problem.severity > Severity::Note {
+            labels.extend([
+                ("cause", problem.cause),
+                ("severity", word(problem.severity).to_owned()),
+            ]);
+            causes.insert(labels, 1.0);
+        }
     }
     [
-        gauge("problems", "Number of problems of the cluster (reported by the leader)", each.len()),
+        gauge(
+            "problems",
+            "Number of problems of the cluster (reported by the leader)",
+            each.values().filter(|value| **value > 0.0).count(),
+        ),
         gauges("problem", "A problem that weft top explains", each),
         gauges("problem_cause", "A cause of a problem, with its severity", causes),
     ]

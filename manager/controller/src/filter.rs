@@ -247,7 +247,8 @@ pub(crate) fn explain(reasons: &Reasons) -> String {
                 FilterReason::Insufficient(what) => {
                     format!("insufficient resources on {nodes}: {what}")
                 }
-                FilterReason::OutOfTouch => format!("{nodes} unreachable"), FilterReason::CannotStart(why) => format!("{nodes} cannot start tasks: {why}"),
+                FilterReason::OutOfTouch => format!("{nodes} unreachable"),
+                FilterReason::CannotStart(why) => format!("{nodes} cannot start tasks: {why}"),
                 FilterReason::Unavailable(how) => format!("{nodes} {how}"),
                 FilterReason::Constraint(constraint) => {
                     format!("scheduling constraint {constraint} not satisfied on {nodes}")

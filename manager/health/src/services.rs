@@ -98,7 +98,11 @@ fn ignored_limit(state: &State, service: &Service) -> Option<Problem> {
         let node = &state.node(task.node?)?.description;
         let controller = node.health.ignored_limit(&task.container)?;
         let subject = Subject::new("service", &service.spec.name).of(service.id);
-        let text = format!("{subject}: the {controller} limit is not applied on {}, which lacks that cgroup controller", node.hostname);
-        Some(subject.problem("limits", Severity::Warning, text, format!("on {}: weft doctor", node.hostname)))
+        let name = &node.hostname;
+        let text = format!(
+            "{subject}: the {controller} limit is not applied on {name}, \
+             which lacks that cgroup controller"
+        );
+        Some(subject.problem("limits", Severity::Warning, text, format!("on {name}: weft doctor")))
     })
 }

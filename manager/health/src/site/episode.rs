@@ -63,7 +63,8 @@ impl Episode {
 
     pub fn describe(&mut self, failures: &[&Request], requests: usize, experience: &Experience) {
         let Some(last) = failures.last() else { return };
-        let room = KEPT.saturating_sub(self.pages.len());
+        // The end of a wider outage in between must not pass for the repair of these pages.
+        let room = if self.is_beyond_probes { 0 } else { KEPT.saturating_sub(self.pages.len()) };
         self.pages
             .extend(failures.iter().take(room).map(|request| digest(experience.scope(request))));
         let count = failures

@@ -120,6 +120,9 @@ fn next_leader_ends_a_problem_only_when_its_page_works() {
     let mut first = Site::default();
     first.observe([page(200, 0), page(499, 3)].concat(), now);
     let mut next = Site::inherited(&first.judge(1, now).unwrap().1);
+    for status in [200, 503, 200] {
+        next.observe(vec![example("b", "GET shop/", status, 0); 3], now);
+    }
     next.observe_no_tasks();
     next.observe_probes(&[example("probe", "GET shop/", 200, 0)], now);
     assert!(next.judge(1, now).is_some());

@@ -144,6 +144,7 @@ impl Draft {
         }
         Ok(())
     }
+
     /// Returns the command that follows the changes to `before`.
     pub(super) fn record(&self, before: &State, stack: &str, restores: Option<u64>) -> Command {
         let has_failed = match progress(before, stack) {
