@@ -5,20 +5,25 @@ use std::{
     time::{Duration, Instant},
 };
 
-use weft_tests::Webhook;
+use weft_tests::{Lab, Webhook};
 
-use crate::{figure::Bench, memory::milliseconds, stack, stats::Sample};
+use crate::{
+    cluster::Cluster as _, figure::Bench, image, memory::milliseconds, ours::Ours, stack,
+    stats::Sample,
+};
 
 const SCRAPE_INTERVAL: Duration = Duration::from_secs(15);
 const SCRAPES: u32 = 4;
 const ROUNDS: usize = 2;
 
 pub fn run(bench: &Bench) {
-    let cluster = &*bench.ours("bench-idle", 1, 1);
+    let cluster = &Ours::daemons_in(
+        image::release(),
+        Lab::new("bench-idle", 2),
+        &["--metrics-addr", "127.0.0.1:9323"],
+    );
+    cluster.join(1);
     let host = cluster.lab().host(1);
-    host.stop();
-    host.start_with(&["--metrics-addr", "127.0.0.1:9323"]);
-    host.wait_until_ready();
     stack::deploy(cluster, 300, |_| 2);
     host.cli("route create -d --no-tls shop.test big_s0:80").ok();
     let measure = |scrape: &dyn Fn()| {
