@@ -47,7 +47,10 @@ pub(crate) enum FilterReason {
     /// The named resource is reserved by other tasks, or the node has too little of it.
     Insufficient(&'static str),
     /// The service uses the paths of another node, as the text says.
-    Host(String),
+    Host {
+        stay: String,
+        hostname: String,
+    },
     /// The task is bound to another node.
     NotItsNode,
 }
@@ -97,7 +100,10 @@ pub(crate) fn check(
         return Err(FilterReason::NotItsNode);
     }
     if let Some(binding) = hosts::excluding(state, service, node.id) {
-        return Err(FilterReason::Host(hosts::notices::stay(state, binding)));
+        return Err(FilterReason::Host {
+            stay: hosts::notices::stay(state, binding),
+            hostname: hosts::notices::hostname(state, binding).to_owned(),
+        });
     }
     match node.spec.availability {
         Availability::Active => {}
@@ -222,8 +228,9 @@ pub(crate) fn explain_home(node: &Node, volume: &str, reason: FilterReason) -> (
             let or = or(format!("or move the data: weft volume move {volume} NODE"));
             (format!("does not satisfy {constraint}"), format!("change the constraint; {or}"))
         }
-        FilterReason::Host(stay) => {
-            let hint = or(format!("bring the volume to that node: weft volume move {volume} NODE"));
+        FilterReason::Host { stay, hostname } => {
+            let hint =
+                or(format!("bring the volume to that node: weft volume move {volume} {hostname}"));
             return (format!("volume {volume} is on {name}, but the service {stay}"), hint);
         }
         _ => {
@@ -267,7 +274,7 @@ FilterReason::Volume(name) => format!("volume {name} is not defined on {nodes}")
                 FilterReason::Replicas(most) => {
                     format!("max replicas per node ({most}) reached on {nodes}")
                 }
-                FilterReason::Host(stay) => format!("the service {stay}"),
+                FilterReason::Host { stay, .. } => format!("the service {stay}"),
                 FilterReason::NotItsNode => String::new(),
             }
         })
@@ -312,7 +319,7 @@ pub(crate) fn hint(reasons: &Reasons, overlaps: bool) -> &'static str {
         Some(FilterReason::Replicas(_)) => {
             "scale down, add nodes, or raise --replicas-max-per-node"
         }
-        Some(FilterReason::Host(_)) => hosts::notices::HINT,
+        Some(FilterReason::Host { .. }) => hosts::notices::HINT,
         Some(FilterReason::NotItsNode) | None => "add a node: weft cluster join-token worker",
     }
 }

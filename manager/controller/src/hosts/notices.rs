@@ -12,7 +12,7 @@ use crate::constraints::allows;
 pub(crate) const HINT: &str = "to move the service, copy its files and give it the constraint node.hostname==NODE; \
      if all nodes share the path, give it the deploy label weft.compose.any-node=true";
 
-fn hostname<'a>(state: &'a State, binding: &'a HostBinding) -> &'a str {
+pub(crate) fn hostname<'a>(state: &'a State, binding: &'a HostBinding) -> &'a str {
     state.bound_host(binding).map_or(&binding.hostname, |node| &node.description.hostname)
 }
 
