@@ -33,13 +33,12 @@ pub fn judge(node: &Node, standing: &Standing, now: Time) -> Vec<Problem> {
     if !node.in_touch() {
         problems.iter_mut().for_each(|problem| problem.severity = Severity::Note);
         let is_drained = node.spec.availability == Availability::Drain;
-        let is_planned = is_drained || standing.has_announced_stop;
-        let severity = match is_planned {
-            _ if node.left || is_drained && node.spec.role == Role::Worker => Severity::Note,
-            true => Severity::Warning,
-            false => Severity::Critical,
-        };
-        if is_planned {
+        let is_planned = node.left || is_drained || standing.has_announced_stop;
+        let severity = if is_planned { Severity::Warning } else { Severity::Critical };
+        // Clients may still use its address, so it is shown. But its owner needs no alert.
+        if node.left || is_drained && node.spec.role == Role::Worker {
+            patience = std::time::Duration::MAX;
+        } else if is_planned {
             patience = Problem::PLANNED;
         }
         let state = state(convert::node::state(node.state));
