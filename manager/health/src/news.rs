@@ -149,7 +149,10 @@ impl Observer {
             && of_subject.all(|(_, Seen { problem, level_since, since, .. })| {
                 let is_milder = problem.severity < told.level.0;
                 if problem.cause == told.cause {
-                    is_milder && problem.needs_action() && now.since(*level_since) >= EASED
+                    is_milder
+                        && problem.needs_action()
+                        && now.since(*level_since) >= EASED
+                        && now.since(*since) >= problem.patience
                 } else {
                     // A warning that has been told speaks for itself.
                     is_milder
@@ -259,6 +262,19 @@ mod tests {
             _ => &[("b", Critical)],
         });
         assert_eq!(told, ["30 +a critical", "330 +b critical"]);
+    }
+
+    #[test]
+    fn problem_that_is_never_told_does_not_end_a_worse_one() {
+        let mut observer = Observer::new(Time(0));
+        let mut progress = AlertProgress::default();
+        progress.open.insert("node a#away#critical#0".to_owned(), (1, String::new()));
+        let away = Subject::new("node", "a").problem("away", Warning, String::new(), String::new());
+        let drained = Problem { patience: Duration::MAX, ..away };
+        for now in [Time(0), Time(400_000)] {
+            observer.observe(vec![drained.clone()], now);
+            assert!(observer.news(&mut progress, now).is_empty());
+        }
     }
 
     #[test]
