@@ -137,8 +137,9 @@ impl Site {
         let mut strangers = BTreeSet::new();
         let mut share = Share::default();
         let mut failures = Vec::new();
+        let mut last_failure = Time::default();
         let mut in_a_row = BTreeMap::<String, usize>::new();
-        for Recent { request, has_failed, .. } in &self.window {
+        for Recent { request, has_failed, at } in &self.window {
             // A crawler finds many pages that have always failed.
             let counts = !has_failed
                 || self.experience.vouches_for(request)
@@ -146,7 +147,10 @@ impl Site {
                     && (self.experience.knows_page(request) || strangers.insert(&request.client));
             if counts {
                 share.add(request, *has_failed);
-                failures.extend(has_failed.then_some(request));
+                if *has_failed {
+                    failures.push(request);
+                    last_failure = *at;
+                }
                 let count = in_a_row.entry(self.experience.scope(request)).or_default();
                 *count = if *has_failed { *count + 1 } else { 0 };
             }
@@ -167,6 +171,8 @@ impl Site {
             }
         }
         episode.is_outage = share.value() >= DOWN;
+        // Also on other pages than those that began the episode.
+        episode.last_failure = episode.last_failure.max(last_failure);
     }
 
     fn end_if_healed(&mut self) {

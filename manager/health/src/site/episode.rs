@@ -23,7 +23,7 @@ pub(super) struct Episode {
     /// The successes before the last failure, and after it.
     successes: u64,
     run: u64,
-    last_failure: Time,
+    pub last_failure: Time,
     failed_version: Option<u64>,
     text: String,
     pub is_outage: bool,

@@ -142,3 +142,14 @@ fn slow_answers_neither_hide_a_hang_nor_end_it() {
     };
     assert_eq!(play(visitor, |_| 499), [None, Some(Critical)]);
 }
+
+#[test]
+fn page_without_visitors_does_not_hide_the_failure_of_another() {
+    let visitor = |second| match second {
+        0 => vec![example("a", "/cart", 200, 0), example("a", "/login", 200, 0)],
+        10..40 => vec![example("a", "/cart", 500, 0)],
+        200.. => vec![example("a", "/login", 500, 0)],
+        _ => Vec::new(),
+    };
+    assert_eq!(play(visitor, |_| 200), [None, Some(Warning), Some(Unknown), Some(Critical)]);
+}
