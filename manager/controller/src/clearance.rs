@@ -12,7 +12,7 @@ pub(crate) const POLL: Duration = Duration::from_millis(250);
 
 /// By service and spec version. A release has an entry once the answers of the old one are known.
 ///
-/// It is not in the log: a new leader gathers its own evidence.
+/// Clearances are not in the Raft log: a new leader gathers its own evidence.
 #[derive(Clone, Debug, Default)]
 pub struct Clearances(pub BTreeMap<(ServiceId, u64), Clearance>);
 

@@ -83,7 +83,8 @@ mod tests {
             (6, 4, "", None),
             (6, 5, "", Some(Severity::Warning)),
         ] {
-            let (secret, problem) = ("tls".to_owned(), problem.to_owned());
+            let secret = "tls".to_owned();
+            let problem = problem.to_owned();
             let certificate = Some(v1::RouteCertificate {
                 secret,
                 problem,

@@ -1,4 +1,4 @@
-//! What time alone makes a problem: credentials that end, and backups that get old.
+//! Reports credentials that expire and backups that are too old.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

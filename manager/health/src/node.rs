@@ -10,7 +10,7 @@ use weft_proto::convert;
 
 use crate::{Problem, Severity, Subject, problem::span};
 
-/// What the leader knows about a node besides the state.
+/// The facts about a node that the leader has observed and the replicated state lacks.
 pub struct Standing {
     /// Whether it is a manager that takes no part in decisions.
     pub lacks_vote: bool,

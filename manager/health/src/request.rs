@@ -108,7 +108,7 @@ pub(crate) fn digest(value: impl Hash) -> u64 {
     hasher.finish()
 }
 
-/// What has worked.
+/// The record of the successful requests to a route, against which failures are judged.
 #[derive(Default)]
 pub(crate) struct Experience {
     pages: BTreeMap<u64, Pace>,

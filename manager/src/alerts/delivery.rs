@@ -23,7 +23,7 @@ use crate::{
 const HEARTBEAT: Duration = Duration::from_secs(55);
 const RETRY: Duration = Duration::from_secs(15);
 
-/// What this manager knows at one look.
+/// The problems and the state of leadership at one check of the cluster.
 pub(super) struct Outlook<'a> {
     pub observer: Option<&'a Observer>,
     pub has_leader: bool,

@@ -1,4 +1,4 @@
-//! What a manager remembers for its judgement of the cluster.
+//! The observations that a manager keeps in memory to judge the health of the cluster.
 
 use std::{
     collections::BTreeMap,

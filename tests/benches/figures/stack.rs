@@ -56,7 +56,8 @@ pub fn run(bench: &Bench) {
 pub fn deploy(cluster: &dyn Cluster, count: usize, host_of: fn(usize) -> usize) {
     let (mut services, mut secrets) = (BTreeMap::new(), BTreeMap::new());
     for number in 0..count {
-        let (name, node) = (format!("s{number}"), format!("node.hostname==n{}", host_of(number)));
+        let name = format!("s{number}");
+        let node = format!("node.hostname==n{}", host_of(number));
         let service = json!({
             "image": cluster.image(),
             "command": ["nc", "-l", "-p", "80"],

@@ -85,7 +85,8 @@ impl Host {
         let cgroups = cgroups.child(&name);
         let namespaces = enter(Namespaces::new(&name, lab, cgroups.clone()));
         switch::connect(switch, number, &namespaces).expect("the host can be connected");
-        let (daemon, environment) = (Mutex::default(), Mutex::default());
+        let daemon = Mutex::default();
+        let environment = Mutex::default();
         let program = Mutex::new(weft_binary());
         Self {
             number,
@@ -244,7 +245,8 @@ impl Host {
     /// Starts a separate daemon in this host's namespaces with these directories. The caller owns
     /// the process.
     pub fn spawn_daemon(&self, state: &Path, run: &Path, more: &[&str]) -> Child {
-        let (program, name) = (lock(&self.program).clone(), self.name());
+        let program = lock(&self.program).clone();
+        let name = self.name();
         let text = |path: &Path| path.display().to_string();
         let (program, state, run) = (text(&program), text(state), text(run));
         let (clock, environment) = (self.with_clock(), lock(&self.environment).clone());
