@@ -58,7 +58,8 @@ impl Alerter {
             leads || !manager.is_leader() && api::cluster::leaderless(manager).is_none();
         self.leaderless_since = self.leaderless_since.or(Some(now)).filter(|_| !has_leader);
         if leads {
-            let problems = api::problems::all(manager);
+            let mut problems = manager.core.health.memory().services.take_rollbacks();
+            problems.extend(api::problems::all(manager));
             self.log(&problems);
             self.observer.get_or_insert_with(|| Observer::new(now)).observe(problems, now);
         } else {
@@ -94,7 +95,7 @@ impl Alerter {
             {
                 continue;
             }
-            if earlier.get(&key) != Some(&problem.severity) {
+            if self.logged.get(&key).or(earlier.get(&key)) != Some(&problem.severity) {
                 warn!(
                     problem = key,
                     severity = word(problem.severity),

@@ -38,6 +38,12 @@ pub struct Observer {
     seen: BTreeMap<String, Seen>,
 }
 
+/// The problems that became due for one receiver, and that it has not accepted yet.
+///
+/// A receiver that was out of reach thus hears of a problem that has ended meanwhile.
+#[derive(Default)]
+pub struct Backlog(Vec<Problem>);
+
 struct Seen {
     problem: Problem,
     /// Since when it has been more than a note.
@@ -84,6 +90,16 @@ fn level(problem: &Problem) -> Level {
     (problem.severity, problem.extent)
 }
 
+/// Returns the highest level at which each open problem was told, by the key of the problem.
+fn told_levels(progress: &AlertProgress) -> BTreeMap<String, Level> {
+    let mut worst = BTreeMap::<String, Level>::new();
+    for told in progress.open.keys().map(|key| Told::parse(key)) {
+        let known = worst.entry(told.problem_key()).or_default();
+        *known = told.level.max(*known);
+    }
+    worst
+}
+
 fn item(key: &str, number: u64, text: String) -> Item {
     let told = Told::parse(key);
     Item {
@@ -115,8 +131,22 @@ impl Observer {
         self.seen.retain(|_, seen| now.since(seen.last) < CALM);
     }
 
+    /// Adds the problems that are due to `backlog`, and removes those that were told.
+    pub fn update_backlog(&self, backlog: &mut Backlog, progress: &AlertProgress, now: Time) {
+        let worst = told_levels(progress);
+        let due = self.due(&worst, now);
+        let current =
+            BTreeMap::from_iter(due.iter().map(|problem| (problem.key(), level(problem))));
+        backlog.0.retain(|problem| {
+            let key = problem.key();
+            Some(&level(problem)) > worst.get(&key).max(current.get(&key))
+        });
+        backlog.0.extend(due.into_iter().cloned());
+        backlog.0.truncate(OPEN_MAX);
+    }
+
     /// Returns the items of the next message, and advances `progress` by it.
-    pub fn news(&self, progress: &mut AlertProgress, now: Time) -> Vec<Item> {
+    pub fn news(&self, backlog: &Backlog, progress: &mut AlertProgress, now: Time) -> Vec<Item> {
         let mut items = Vec::new();
         progress.open.retain(|key, (number, text)| {
             let has_ended = self.has_ended(&Told::parse(key), now);
@@ -126,9 +156,7 @@ impl Observer {
             !has_ended
         });
         let number = progress.sent + 1;
-        for problem in
-            self.due(progress, now).into_iter().take(OPEN_MAX.saturating_sub(progress.open.len()))
-        {
+        for problem in backlog.0.iter().take(OPEN_MAX.saturating_sub(progress.open.len())) {
             let key = format!("{}#{}#{}", problem.key(), word(problem.severity), problem.extent);
             items.push(Item {
                 hint: problem.hint.clone(),
@@ -163,12 +191,7 @@ impl Observer {
             })
     }
 
-    fn due(&self, progress: &AlertProgress, now: Time) -> Vec<&Problem> {
-        let mut worst = BTreeMap::<String, Level>::new();
-        for told in progress.open.keys().map(|key| Told::parse(key)) {
-            let known = worst.entry(told.problem_key()).or_default();
-            *known = told.level.max(*known);
-        }
+    fn due(&self, worst: &BTreeMap<String, Level>, now: Time) -> Vec<&Problem> {
         let untold = self.seen.iter().filter(|(key, seen)| {
             let is_worse = |told: &Level| {
                 level(&seen.problem) > *told
@@ -201,14 +224,26 @@ mod tests {
         progress: &mut AlertProgress,
         causes: impl Fn(u64) -> &'static [(&'static str, Severity)],
     ) -> Vec<String> {
+        play_from(0, progress, causes)
+    }
+
+    /// Like [`play`], for a receiver that accepts nothing before the second `reachable`.
+    fn play_from(
+        reachable: u64,
+        progress: &mut AlertProgress,
+        causes: impl Fn(u64) -> &'static [(&'static str, Severity)],
+    ) -> Vec<String> {
         let mut observer = Observer::new(Time(0));
+        let mut backlog = Backlog::default();
         let look = |second| {
             let now = Time(second * 1000);
             let problem = |(cause, severity): &(&str, Severity)| {
                 Subject::new("node", "a").problem(cause, *severity, String::new(), String::new())
             };
             observer.observe(causes(second).iter().map(problem).collect(), now);
-            observer.news(progress, now).into_iter().map(move |item| {
+            observer.update_backlog(&mut backlog, progress, now);
+            let items = (second >= reachable).then(|| observer.news(&backlog, progress, now));
+            items.into_iter().flatten().map(move |item| {
                 format!(
                     "{second} {}{} {}",
                     if item.is_resolved { "-" } else { "+" },
@@ -239,6 +274,16 @@ mod tests {
             _ => &[],
         });
         assert_eq!(told, ["30 +a warning"]);
+    }
+
+    #[test]
+    fn outage_that_ends_while_the_receiver_is_away_is_told_and_resolved() {
+        let told = play_from(200, &mut AlertProgress::default(), |second| match second {
+            ..60 => &[("a", Critical)],
+            100..110 => &[("b", Warning)],
+            _ => &[],
+        });
+        assert_eq!(told, ["200 +a critical", "205 -a critical"]);
     }
 
     #[test]
@@ -273,7 +318,9 @@ mod tests {
         let drained = Problem { patience: Duration::MAX, ..away };
         for now in [Time(0), Time(400_000)] {
             observer.observe(vec![drained.clone()], now);
-            assert!(observer.news(&mut progress, now).is_empty());
+            let mut backlog = Backlog::default();
+            observer.update_backlog(&mut backlog, &progress, now);
+            assert!(observer.news(&backlog, &mut progress, now).is_empty());
         }
     }
 

@@ -70,6 +70,11 @@ pub fn judge(service: &v1::Service, tasks: &[&v1::Task], now: Timestamp) -> Vec<
     problems
 }
 
+/// Returns the recent rollback of a service as a problem.
+pub(crate) fn rollback(service: &v1::Service, now: Timestamp) -> Option<Problem> {
+    Case { service, spec: service.spec.as_ref()?, tasks: &[], now }.rollback()
+}
+
 impl Case<'_> {
     fn problem(&self, cause: &str, severity: Severity, text: &str, hint: String) -> Problem {
         let subject = Subject::new("service", &self.spec.name).of(&self.service.id);

@@ -13,12 +13,25 @@ pub struct Services {
     /// Only the services that have some. Time alone can end a problem, but gives a healthy service none.
     problems: BTreeMap<ServiceId, Vec<Problem>>,
     crashes: BTreeMap<ServiceId, Crashes>,
+    rollbacks: BTreeMap<ServiceId, Problem>,
 }
 
 impl Services {
     /// Remembers the end of a task, which may leave the history before the next review.
     pub fn note_end(&mut self, task: &Task) {
         self.crashes.entry(task.service).or_default().note(task);
+    }
+
+    /// Remembers an automatic rollback, whose status the next release may replace at once.
+    pub fn note_update(&mut self, state: &State, service: &Service, now: Time) {
+        let shown = convert::service::service(state, service);
+        let rollback = service::rollback(&shown, timestamp(now)).filter(Problem::needs_action);
+        self.rollbacks.extend(rollback.map(|rollback| (service.id, rollback)));
+    }
+
+    /// Returns the automatic rollbacks since the last call.
+    pub fn take_rollbacks(&mut self) -> Vec<Problem> {
+        std::mem::take(&mut self.rollbacks).into_values().collect()
     }
 
     pub fn review(&mut self, state: &State, now: Time) -> impl Iterator<Item = &Problem> {

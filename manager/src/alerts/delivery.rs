@@ -7,7 +7,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tracing::{info, warn};
 use weft_manager_health::{
     Severity,
-    news::{Item, Observer, word},
+    news::{Backlog, Item, Observer, word},
 };
 use weft_model::{
     Command, Time,
@@ -35,6 +35,7 @@ pub(super) struct Outlook<'a> {
 pub(super) struct Delivery {
     receiver: Arc<AlertReceiver>,
     told: Told,
+    backlog: Backlog,
     not_before: Instant,
     request: Option<AbortOnDropHandle<Told>>,
 }
@@ -50,7 +51,13 @@ struct Told {
 impl Delivery {
     pub fn new(receiver: &Arc<AlertReceiver>) -> Self {
         let told = Told { progress: receiver.progress.clone(), leaderless: None };
-        Self { receiver: Arc::clone(receiver), told, not_before: Instant::now(), request: None }
+        Self {
+            receiver: Arc::clone(receiver),
+            told,
+            backlog: Backlog::default(),
+            not_before: Instant::now(),
+            request: None,
+        }
     }
 
     pub fn is_for(&self, receiver: &AlertReceiver) -> bool {
@@ -73,6 +80,12 @@ impl Delivery {
     }
 
     pub fn send_news(&mut self, manager: &Manager, outlook: &Outlook<'_>) {
+        match outlook.observer {
+            Some(observer) => {
+                observer.update_backlog(&mut self.backlog, &self.told.progress, outlook.now)
+            }
+            None => self.backlog = Backlog::default(),
+        }
         if self.request.is_some() || self.not_before > Instant::now() {
             return;
         }
@@ -95,7 +108,8 @@ impl Delivery {
                 .push(next.leaderless.insert(leaderless(manager, next.progress.sent + 1)).clone());
         }
         if let Some(observer) = outlook.observer {
-            entries.extend(observer.news(&mut next.progress, outlook.now).into_iter().map(entry));
+            let items = observer.news(&self.backlog, &mut next.progress, outlook.now);
+            entries.extend(items.into_iter().map(entry));
         }
         if !entries.is_empty() {
             self.start(manager.clone(), entries, next);

@@ -34,6 +34,9 @@ fn log_step(core: &Core, before: &State, after: &State) {
     for pair in before.changed_services(after) {
         if let (Some(old), Some(new)) = (pair.old, pair.new) {
             log_service(old, new);
+            if old.update != new.update {
+                core.health.memory().services.note_update(after, new, core.clock.now());
+            }
         }
     }
     for pair in before.changed_tasks(after) {
