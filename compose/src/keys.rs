@@ -49,6 +49,7 @@ const SERVICE: Shape = Object(&[
     ("x-weft-max-error-ratio", Text),
     ("x-weft-max-concurrent", Integer),
     ("x-weft-job-timeout", Text),
+    ("x-weft-member-of", Text),
     ("x-weft-schedule", Text),
     ("x-weft-time-zone", Text),
     ("x-weft-named-ports", Short(short::assignments, &TEXTS)),

@@ -25,6 +25,7 @@ mod level;
 mod limits;
 mod local;
 mod lookup;
+mod members;
 mod network;
 mod node;
 mod owners;

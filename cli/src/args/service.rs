@@ -97,6 +97,9 @@ pub struct Settings {
     /// Take the traffic from a task that fails its health check, and keep it running
     #[arg(long)]
     pub readiness: Option<bool>,
+    /// Count the tasks as members of this database, with those of other services that name it
+    #[arg(long, value_name = "NAME")]
+    pub member_of: Option<String>,
     #[command(flatten)]
     pub rules: super::traffic::RuleSettings,
     /// Container hostname

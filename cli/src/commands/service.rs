@@ -98,7 +98,7 @@ async fn create(client: &Client, args: &ServiceCreateArgs, context: &mut Context
     if spec.max_error_ratio.is_some() || spec.rules.is_some() {
         leader::check_release(client, &what, "0.4.0").await?;
     }
-    if spec.readiness == Some(true) || spec.job_timeout.is_some() {
+    if needs_0_5(&spec) {
         leader::check_release(client, &what, "0.5.0").await?;
     }
     let is_scheduled = spec.schedule.is_some();
@@ -298,6 +298,11 @@ async fn inspect_services(
     .await
 }
 
+/// Returns whether a spec has a setting that a leader before 0.5.0 would ignore.
+fn needs_0_5(spec: &v1::ServiceSpec) -> bool {
+    spec.readiness == Some(true) || spec.job_timeout.is_some() || !spec.member_of.is_empty()
+}
+
 /// Maximum number of retries after concurrent changes.
 const MAX_CONFLICTS: usize = 5;
 
@@ -368,11 +373,7 @@ async fn change(
         {
             leader::check_release(client, command, "0.4.0").await?;
         }
-        if request
-            .spec
-            .iter()
-            .any(|spec| spec.readiness == Some(true) || spec.job_timeout.is_some())
-        {
+        if request.spec.iter().any(needs_0_5) {
             leader::check_release(client, command, "0.5.0").await?;
         }
         let result = retry!(client, services.update(request)).await;

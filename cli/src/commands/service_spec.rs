@@ -63,6 +63,7 @@ pub fn create(args: &ServiceCreateArgs, name: &str) -> Result<v1::ServiceSpec> {
         max_error_ratio: None,
         job_timeout: None,
         readiness: None,
+        member_of: String::new(),
         in_project: false,
         rules: None,
         restart: None,
@@ -189,6 +190,9 @@ fn settings(spec: &mut v1::ServiceSpec, given: &Settings) -> Result {
         spec.drain_timeout = Some(duration(timeout));
     }
     spec.readiness = given.readiness.or(spec.readiness);
+    if let Some(name) = &given.member_of {
+        spec.member_of.clone_from(name);
+    }
     if let Some(near) = &given.prefer_near {
         spec.prefer_near.clone_from(near);
     }

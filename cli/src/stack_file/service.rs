@@ -71,6 +71,7 @@ impl Converter<'_> {
             "x-weft-drain-timeout" => spec.drain_timeout = Some(node.parse(duration)?),
             "x-weft-max-error-ratio" => spec.max_error_ratio = Some(node.parse(super::number)?),
             "x-weft-readiness" => spec.readiness = Some(node.is_true()),
+            "x-weft-member-of" => spec.member_of = node.text().into(),
             "x-weft-job-timeout" => spec.job_timeout = Some(node.parse(duration)?),
             "x-weft-max-concurrent" => deploy::max_concurrent(spec, node)?,
             "x-weft-schedule" => spec.schedule.get_or_insert_default().cron = node.text().into(),

@@ -152,7 +152,7 @@ fn objects(state: &State) -> Vec<Family> {
     for task in state.tasks() {
         *tasks.entry(seen::task_state(state, task).to_string()).or_default() += 1;
     }
-    let waiting = state.tasks().filter(|task| task.stuck.is_some()).count();
+    let waiting = state.tasks().filter(|task| task.stuck.is_some() && task.node.is_none()).count();
     let [used, usable] = address_use(state, "cluster");
     let tasks = tasks.into_iter().map(|(state, count)| (vec![("state", state)], count as f64));
     vec![

@@ -1,10 +1,13 @@
 //! A working copy of the state, to which decisions are applied immediately.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
-use weft_model::{Command, Proposal, Service, ServiceId, State, Task, Time};
+use weft_model::{Command, Proposal, Service, ServiceId, State, Task, TaskId, Time};
 
-use crate::Step;
+use crate::{Step, volumes::Obstacle};
 
 /// Maximum number of commands in one step, which keeps the log entry well below the maximum message
 /// size. The rest follows in the next step.
@@ -18,6 +21,8 @@ pub(crate) struct Draft {
     wake_at: Option<Time>,
     /// The services that may need a decision; `None`: all.
     pub(crate) scope: Option<BTreeSet<ServiceId>>,
+    /// The members that a controller has not been allowed to stop in this round.
+    pub(crate) delayed_stops: BTreeMap<TaskId, Obstacle>,
     pub(crate) clearances: Option<Arc<crate::clearance::Clearances>>,
 }
 
@@ -29,6 +34,7 @@ impl Draft {
             commands: Vec::new(),
             wake_at: None,
             scope: None,
+            delayed_stops: BTreeMap::new(),
             clearances: None,
         }
     }

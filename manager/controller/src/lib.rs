@@ -31,6 +31,7 @@ pub mod inherit;
 mod jobs;
 pub mod keys;
 mod load;
+pub mod members;
 pub mod moves;
 mod orchestrator;
 pub mod plain;
@@ -99,6 +100,15 @@ impl Incremental {
         draft.scope = self.checked.as_ref().and_then(|(checked, unsettled)| {
             let mut scope = &changed_services(checked, state)? | unsettled;
             scope.extend([checked, state].into_iter().flat_map(affinity::involved));
+            for known in [checked, state] {
+                let services = Vec::from_iter(scope.iter().filter_map(|id| known.service(*id)));
+                scope.extend(
+                    services
+                        .iter()
+                        .flat_map(|service| known.fellows(service))
+                        .map(|fellow| fellow.id),
+                );
+            }
             let changed = scope.iter().flat_map(|id| [checked, state].map(|it| it.service(*id)));
             if changed.flatten().any(|it| hold::is_step(it)) {
                 scope.extend(
@@ -157,6 +167,7 @@ fn run_rounds(draft: &mut Draft, ids: &mut dyn IdSource) {
         scheduler::run(draft);
         // After the scheduler, whose newest reasons it goes by.
         replace::run(draft, ids);
+        members::explain(draft);
         reaper::run(draft);
         root::run(draft);
         if draft.decisions() == decided || draft.is_full() {

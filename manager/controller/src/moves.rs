@@ -14,7 +14,7 @@ use weft_model::{
 };
 
 pub use crate::volumes::Obstacle;
-use crate::{draft::Draft, ids::IdSource, slots};
+use crate::{draft::Draft, ids::IdSource, members, slots};
 pub use group::{Group, users};
 pub use target::check;
 
@@ -41,6 +41,9 @@ fn advance(draft: &mut Draft, found: &VolumeMove, ids: &mut dyn IdSource) -> Res
     let holders = || group::holders(&state, spec.source, &spec.volumes);
     match found.stage {
         MoveStage::Copied if waits_for(&state, found).is_none() => {
+            if !holders().all(|task| members::may_stop(draft, task)) {
+                return Ok(());
+            }
             // Services and nodes may have changed during the copy.
             let group = Group::around(&state, spec.source, spec.volumes.keys());
             if let Some(new) = group.volumes.keys().find(|it| !spec.volumes.contains_key(*it)) {
@@ -117,6 +120,14 @@ pub fn waits_for(state: &State, found: &VolumeMove) -> Option<String> {
                 Some(format!("{} to start", users(state, &other.spec).find(is_on_its_way)?.name()))
             }
         }
+    })
+}
+
+/// Returns whether a move has been allowed to stop a task.
+pub(crate) fn is_stopping(state: &State, task: &Task) -> bool {
+    state.moves().filter(|found| found.stage.excludes_tasks()).any(|found| {
+        group::holders(state, found.spec.source, &found.spec.volumes)
+            .any(|holder| holder.id == task.id)
     })
 }
 

@@ -10,7 +10,7 @@ use crate::{
     affinity,
     draft::Draft,
     fill::{fill, settle},
-    jobs, runs, scale, sidecar,
+    jobs, members, runs, scale, sidecar,
     slots::{self, has_started, is_away, is_current, matches_spec, may_stay, must_move, node_of},
     stop,
     volumes::{self, Home},
@@ -79,7 +79,7 @@ fn review(draft: &mut Draft, service: &Service) {
     let state = draft.state().clone();
     for task in state.tasks_of(service.id).filter(|task| task.desired == Desired::Running) {
         if task.status.state.is_final()
-            || is_useless(&state, service, task)
+            || (is_useless(&state, service, task) && members::may_stop(draft, task))
             || sidecar::is_stranded(&state, task)
         {
             slots::stop(draft, task);

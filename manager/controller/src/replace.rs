@@ -11,7 +11,7 @@ use crate::ids::IdSource;
 use crate::{
     draft::Draft,
     fill::{self, NewTask},
-    hold,
+    hold, members,
     restart::Start,
     rollout::{self, Phase, Rollout},
     slots::{self, must_move, serves},
@@ -52,8 +52,10 @@ fn hand_over(draft: &mut Draft, rollout: &Rollout<'_>, phases: &Phases<'_>) {
     for (_, phase) in phases {
         match *phase {
             Phase::Yielding(old) if room > 0 || !serves(draft.state(), old) => {
-                room = room.saturating_sub(1);
-                slots::stop(draft, old);
+                if members::may_stop(draft, old) {
+                    room = room.saturating_sub(1);
+                    slots::stop(draft, old);
+                }
             }
             Phase::Overlapping(old, until) if until <= draft.now() => slots::stop(draft, old),
             Phase::Overlapping(_, until) | Phase::Watched(until) => draft.wake(until),
@@ -85,12 +87,20 @@ fn begin(
         Phase::Yielding(_) | Phase::Overlapping(..) | Phase::Changing | Phase::Watched(_) => true,
     });
     let next_batch = rollout.last_start().map(|start| start + rollout.config.delay);
-    for (_, old, start) in due.into_iter().take(room) {
+    for (turn, (_, old, start)) in due.into_iter().enumerate() {
+        // Members that do not serve may all need the new spec to find each other.
+        if turn >= room && !(service.spec.has_members() && !old.is_ready()) {
+            continue;
+        }
+        let order = rollout.order(old.slot);
         match next_batch.map_or(start.at, |at| at.max(start.at)) {
             at if at > draft.now() => draft.wake(at),
             // The slots before it may have used up the canaries.
             _ if slots::may_stay(draft.state(), service, old) => {}
-            _ => succeed(draft, service, old, rollout.order(old.slot), start, ids),
+            // The slot is about to be removed.
+            _ if draft.delayed_stops.contains_key(&old.id) => {}
+            _ if order == UpdateOrder::StopFirst && !members::may_stop(draft, old) => {}
+            _ => succeed(draft, service, old, order, start, ids),
         }
     }
 }
@@ -155,6 +165,9 @@ fn finish(
     }
     for (_, phase) in phases {
         if let Phase::Leaving(task) = phase {
+            if !members::may_stop(draft, task) {
+                return;
+            }
             slots::stop(draft, task);
         }
     }

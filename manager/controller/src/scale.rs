@@ -9,12 +9,13 @@ use weft_model::{
     Command, Desired, Node, NodeId, Service, State, Task,
     compatibility::Former,
     object::{NodeState, Slot},
-    spec::{Availability, Mount},
+    spec::Availability,
 };
 
 use crate::{
     draft::Draft,
     filter::runs_image,
+    members,
     slots::{self, Slots, best, fills, is_suitable, must_move, node_of, serves},
     spread::Spread,
 };
@@ -30,14 +31,16 @@ pub(crate) fn run(draft: &mut Draft, service: &Service) -> BTreeSet<Slot> {
             // A node that takes no new task keeps the one that it has, and its history.
             Slot::Node(node) => state.node(node).is_none() || task.node.is_none(),
         };
-        if is_unwanted {
+        // Scaling to 0 is an order to stop, and a member on a node that is down is missing already.
+        let is_guarded = !wanted.is_empty() && fills(&state, task);
+        if is_unwanted && (!is_guarded || members::may_stop(draft, task)) {
             draft.decide(Command::Stop { task: task.id, desired: Desired::Remove });
         }
     }
     wanted
 }
 
-fn wanted(state: &State, service: &Service) -> BTreeSet<Slot> {
+pub(crate) fn wanted(state: &State, service: &Service) -> BTreeSet<Slot> {
     let Some(replicas) = service.spec.mode.replicas() else {
         let nodes = state.nodes().filter(|node| takes_global_task(state, service, node));
         return nodes.map(|node| Slot::Node(node.id)).collect();
@@ -81,13 +84,15 @@ enum Worth {
 /// then those with the highest numbers.
 fn least_needed(state: &State, service: &Service, slots: &Slots, count: usize) -> BTreeSet<Slot> {
     // A leader of an earlier release would close the gaps between the numbers by new tasks.
-    if has_data_by_slot(service)
+    // A gap would also hide the files of a slot.
+    if service.spec.has_data_by_slot()
         || !state.supports(Task::HANDOVER_LEVEL)
         || state.keeps(Former::Slots)
     {
         return slots.keys().rev().take(count).copied().collect();
     }
-    let (mut spread, by_number) = (Spread::new(service), has_identity_by_slot(service));
+    let mut spread = Spread::new(service);
+    let by_number = service.spec.has_identity_by_slot();
     let mut groups = BTreeMap::<(Worth, Option<NodeId>), Vec<Slot>>::new();
     for (slot, tasks) in slots {
         let present: Vec<_> = tasks.iter().filter(|task| fills(state, task)).collect();
@@ -120,22 +125,4 @@ fn worth(state: &State, service: &Service, task: Option<&Arc<Task>>) -> Worth {
         Some(task) if must_move(state, service, task) => Worth::Leaving,
         Some(_) => Worth::Serving,
     }
-}
-
-/// Returns whether each slot has files of its own, which a gap in the numbers would hide.
-fn has_data_by_slot(service: &Service) -> bool {
-    service.spec.container.mounts.iter().any(|mount| match mount {
-        Mount::Bind { source, .. } | Mount::Volume { name: source, .. } => names_slot(source),
-        Mount::Tmpfs { .. } => false,
-    })
-}
-
-/// Returns whether tasks know their slots, and so may give the first one a special role.
-fn has_identity_by_slot(service: &Service) -> bool {
-    let container = &service.spec.container;
-    container.env.iter().chain([&container.hostname]).any(|text| names_slot(text))
-}
-
-fn names_slot(template: &str) -> bool {
-    template.contains("{{") && template.contains(".Slot")
 }

@@ -6,6 +6,7 @@ mod copies;
 mod handover;
 mod hosts;
 mod inherit;
+mod members;
 mod moves;
 mod placing;
 mod plugins;

@@ -7,7 +7,7 @@ use weft_docker_types::json::{
     SHORT_ID,
     schedule::{Runs, is_between_runs},
     service::is_job,
-    task::{is_unready, is_wanted, reason, state, state_of},
+    task::{delayed_stop, is_unready, is_wanted, reason, state, state_of},
 };
 use weft_model::object::SkipReason;
 use weft_proto::{
@@ -59,6 +59,7 @@ pub fn judge(service: &v1::Service, tasks: &[&v1::Task], now: Timestamp) -> Vec<
             problems.extend(case.failed_run().or_else(|| case.rerun()).or_else(|| case.short()));
         }
     }
+    problems.extend(case.delayed_stop());
     problems.extend(case.skipped_run());
     problems.extend(service.warnings.first().map(|warning| {
         case.problem("ports", Severity::Warning, warning, "on that node: weft doctor".to_owned())
@@ -147,6 +148,7 @@ impl Case<'_> {
 
     fn stuck(&self) -> Option<&v1::Stuck> {
         self.wanted()
+            .filter(|task| task.node_id.is_empty())
             .filter_map(|task| task.stuck.as_ref())
             .min_by_key(|stuck| stuck.hint.is_empty())
     }
@@ -154,6 +156,11 @@ impl Case<'_> {
     fn unplaced(&self) -> Option<Problem> {
         let stuck = self.stuck().filter(|stuck| !stuck.hint.is_empty())?;
         Some(self.task_problem("placement", &stuck.reason, stuck.hint.clone()))
+    }
+
+    fn delayed_stop(&self) -> Option<Problem> {
+        let stuck = self.wanted().filter_map(delayed_stop).find(|stuck| !stuck.hint.is_empty())?;
+        Some(self.problem("members", Severity::Warning, &stuck.reason, stuck.hint.clone()))
     }
 
     fn failing(&self) -> Option<Problem> {

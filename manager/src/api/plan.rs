@@ -28,6 +28,7 @@ pub(super) fn of(
     let mut notices = super::guards::notices(state, &next);
     notices.extend(weft_model::access::unmatched_rules(&next, &after.spec));
     notices.extend(after.spec.new_limits(Some(&before.spec)));
+    notices.extend(weft_manager_controller::members::notices(&next, &after));
     Ok(v1::PlanUpdateResponse {
         notices,
         changes: changes(state, &before.spec, &after.spec),

@@ -273,7 +273,10 @@ fn supersedes(state: &State, service: &Service, spec: &ServiceSpec) -> bool {
                 .any(|task| task.is_live() && state.has_spec(task, previous))
     };
     service.update.as_ref().is_some_and(|it| it.state != UpdateState::RollbackPaused)
-        && hold::is_held(state, service)
+        && (hold::is_held(state, service)
+            || state
+                .tasks_of(service.id)
+                .any(|task| task.awaits_members() && task.spec_version != service.spec_version))
         && service.previous.as_ref().is_some_and(serves)
         && state.supports(StackRelease::LEVEL)
 }
@@ -322,6 +325,7 @@ pub(super) fn changed(
     notices.extend(weft_proto::convert::port::passed_firewalls(state, &service.spec.ports));
     notices.extend(weft_manager_controller::plain::notice(state, &service));
     notices.extend(weft_manager_controller::affinity::notices(state, &service));
+    notices.extend(weft_manager_controller::members::notices(state, &service));
     notices.extend(route_certificates::notices(state, &service, state.now()));
     Ok(v1::Service { notices, ..to_wire(state, &service) })
 }

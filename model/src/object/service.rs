@@ -262,6 +262,7 @@ pub struct Task {
     /// Time at which the container started to run; `None` if it never ran.
     #[serde(default)]
     pub ran_since: Option<Time>,
+    /// Why the task has no node; or, if it has one, why it is not stopped yet.
     pub stuck: Option<PendingReason>,
     /// Whether the node has cleaned up the task, or never had it.
     pub released: bool,
@@ -350,6 +351,11 @@ impl Task {
             && !self.status.unhealthy
             && !self.status.unready
             && !self.unconfirmed
+    }
+
+    /// Returns whether the task is due to stop, and waits for other members of its database.
+    pub fn awaits_members(&self) -> bool {
+        self.is_live() && self.node.is_some() && self.stuck.is_some()
     }
 
     /// Returns whether the task should run and still can.

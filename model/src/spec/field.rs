@@ -158,6 +158,7 @@ fields! {
     Egress: Setting("egress"),
     MaxErrorRatio: Setting("max-error-ratio"),
     JobTimeout: Setting("job-timeout"),
+    MemberOf: Setting("member-of"),
     EndpointMode: Setting("endpoint-mode"),
     RestartCondition: Setting("restart-condition"),
     RestartDelay: Setting("restart-delay"),

@@ -10,6 +10,7 @@ pub(crate) mod guard;
 mod health;
 mod image;
 mod log;
+mod members;
 mod mount;
 mod name;
 mod named_port;

@@ -216,6 +216,9 @@ pub struct ServiceSpec {
     /// Whether a task that fails its health check only loses its traffic, and keeps running.
     #[serde(default, skip_serializing_if = "is_default")]
     pub readiness: bool,
+    /// Name of the database that the service forms with the others of its stack that give this name.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub member_of: String,
     /// Whether the service belongs to a Compose project.
     #[serde(default, skip_serializing_if = "is_default")]
     pub in_project: bool,
@@ -267,6 +270,7 @@ impl ServiceSpec {
             max_errors_ppm: None,
             job_timeout: None,
             readiness: false,
+            member_of: String::new(),
             in_project: false,
             force_update: 0,
             recreated: 0,
@@ -315,6 +319,7 @@ impl ServiceSpec {
             max_errors_ppm: _,
             job_timeout: _,
             readiness: _,
+            member_of: _,
             in_project: _,
             recreated: _,
             unused_log: _,
@@ -402,6 +407,7 @@ impl ServiceSpec {
         self.restart.check()?;
         self.check_updates()?;
         self.check_schedule()?;
+        self.check_membership()?;
         self.placement
             .affinities()
             .try_for_each(|(_, name)| check_name(Field::Constraint, name))?;

@@ -37,6 +37,8 @@ pub(super) enum Referent {
     Ingress,
     /// Services with constraints on services.
     Affinity,
+    /// Services that name a database of which they are members.
+    Members,
     /// Draining tasks that nodes may still send new connections to.
     Withdrawal,
     /// The address of a node, or of its data path.
@@ -122,6 +124,7 @@ impl Refers for Service {
             .chain(ingress)
             .chain(fixed)
             .chain(one_off)
+            .chain((!self.spec.member_of.is_empty()).then_some(Referent::Members))
             .chain(affinity)
             .chain(names)
             .collect()

@@ -173,6 +173,7 @@ impl<'a> Judge<'a> {
             max_errors_ppm: _,
             job_timeout: _,
             readiness: _,
+            member_of: _,
             in_project: _,
             force_update: _,
             recreated: _,

@@ -71,6 +71,7 @@ pub(super) fn path(field: &Field) -> String {
         F::AcmeCa => "acme_ca",
         F::MaxErrorRatio => "spec.max_error_ratio",
         F::JobTimeout => "spec.job_timeout",
+        F::MemberOf => "spec.member_of",
         F::TrustedProxy => "trusted_proxies",
         F::ProxyProtocol => "proxy_protocol",
         F::Grant => "grant",

@@ -44,6 +44,7 @@ pub fn spec(spec: &ServiceSpec) -> v1::ServiceSpec {
         update,
         max_errors_ppm,
         job_timeout,
+        member_of,
         readiness,
         in_project,
         unused_log,
@@ -83,6 +84,7 @@ pub fn spec(spec: &ServiceSpec) -> v1::ServiceSpec {
         rules: super::rules::rules(rules),
         max_error_ratio: max_errors_ppm.map(ratio),
         job_timeout: job_timeout.map(value::duration),
+        member_of: member_of.clone(),
         readiness: (readiness != in_project).then_some(*readiness),
         in_project: *in_project,
     }
@@ -133,6 +135,7 @@ pub fn spec_of<E: From<Invalid>>(
         host_lines,
         max_error_ratio,
         job_timeout,
+        member_of,
         readiness,
         in_project,
         // `auth_of` reads these.
@@ -184,6 +187,7 @@ pub fn spec_of<E: From<Invalid>>(
         job_timeout: value::span(Field::JobTimeout, job_timeout.as_ref())?
             .filter(|span| !span.is_zero()),
         readiness: readiness.unwrap_or(*in_project),
+        member_of: member_of.clone(),
         in_project: *in_project,
         force_update: 0,
         recreated: 0,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use weft_docker_types::{
     json::{
         service::is_job,
-        task::{is_unready, state_of},
+        task::{delayed_stop, is_unready, state_of},
     },
     protobuf::{ProtoDuration, nanos},
 };
@@ -37,6 +37,11 @@ pub(super) fn of<'a>(
     };
     if awaits_job || (is_job(spec) && all.iter().any(works)) {
         return UNLIMITED;
+    }
+    match all.iter().find_map(|task| delayed_stop(task)) {
+        // The member that is on its way may belong to another service.
+        Some(stuck) if stuck.hint.is_empty() => return CHECKING_MAX + longest_pause(service),
+        Some(_) | None => {}
     }
     // A stopping task may free what the others wait for.
     let stopping: Vec<_> = all.into_iter().filter(|task| is_stopping(task)).collect();

@@ -7,7 +7,7 @@ use std::{
 
 use weft_docker_types::json::{
     service::{is_job, replicas},
-    task::{is_unready, is_wanted, pull_progress, reason, runs, state, state_of},
+    task::{delayed_stop, is_unready, is_wanted, pull_progress, reason, runs, state, state_of},
 };
 use weft_operations::condition::{end_reason, has_failed, is_canary, slot, update_text};
 use weft_proto::v1::{self, TaskState, watch_response::Object};
@@ -383,12 +383,19 @@ impl Tracker {
         let expected = wanted > 0 || self.settled || self.replicated(service);
         let left_over = self.current().count() > wanted
             || (wanted == 0 && self.wanted().any(runs))
-            || self.stopping().next().is_some();
+            || self.stopping().next().is_some()
+            || self.has_delayed_stop();
         if running == wanted && !updating && expected && !left_over {
             Verdict::Converged
         } else {
             Verdict::Waiting
         }
+    }
+
+    fn has_delayed_stop(&self) -> bool {
+        !self.target.only_adds
+            && !self.target.is_unchanged
+            && self.wanted().any(|task| delayed_stop(task).is_some())
     }
 
     /// The stream has the change of a service before those of its tasks.
@@ -470,7 +477,8 @@ impl Tracker {
                     it.service_name
                 )
             });
-        let waits = awaited.chain(earlier).take(1).map(|reason| Line {
+        let delayed = self.wanted().filter_map(delayed_stop).map(|stuck| stuck.reason.clone());
+        let waits = awaited.chain(earlier).chain(delayed).take(1).map(|reason| Line {
             name: self.target.name().to_owned(),
             state: "waiting".to_owned(),
             step: 0,
@@ -506,7 +514,8 @@ impl Tracker {
             let hint = if stuck.hint.is_empty() { self.ps() } else { stuck.hint.clone() };
             (format!("{name}: {}", stuck.reason), hint)
         };
-        if let Some(found) = &self.service().stuck {
+        let delayed = self.tasks.values().find_map(delayed_stop);
+        if let Some(found) = self.service().stuck.as_ref().or(delayed) {
             return stuck(found, self.target.name());
         }
         let waiting = self.current().filter(|task| state_of(task) != TaskState::Running);

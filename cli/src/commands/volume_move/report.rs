@@ -63,6 +63,15 @@ impl Report {
         let status = match found.state.as_str() {
             _ if !found.error.is_empty() => return Ok(()),
             _ if is_over(found) => return context.line(&one_line(&ending(found))),
+            _ if !found.hint.is_empty() => {
+                // A status is cut to the width of the terminal.
+                let line = one_line(&format!("{route}  {}; {}", found.waiting, found.hint));
+                if self.printed.insert(line.clone()) {
+                    context.out.flush()?;
+                    writeln!(context.err, "{line}")?;
+                }
+                "waiting; the move goes on without this command".to_owned()
+            }
             _ if !found.waiting.is_empty() => found.waiting.clone(),
             "copying" if progress.size == 0 => "preparing".to_owned(),
             "copying" if progress.copied >= progress.size => "copying the changes".to_owned(),

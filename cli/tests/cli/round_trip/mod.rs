@@ -174,7 +174,7 @@ fn dockers_service_keeps_every_field() {
              container.pid_mode container.ipc_mode container.seccomp_profile \
              container.system_paths_unconfined container.cgroup schedule drain_timeout ports.host_ip \
              ports.local ports.affinity ports.proxy_protocol named_ports prefer_near routes \
-             max_error_ratio job_timeout rules readiness",
+             max_error_ratio job_timeout rules readiness member_of",
             "Docker's services have no keys for them; an update keeps their values",
         ),
     ];

@@ -56,7 +56,7 @@ pub const SERVICE_FLAGS: [&str; 2] = [
     --publish=published=8080,target=80,host_ip=127.0.0.1,mode=host,local=true,affinity=client,name=http
     --publish=published=8081,target=81,proxy-protocol=v2 --drain-timeout=7s
     --named-port=peer=53/udp,all --prefer-near=node.labels.zone --max-error-ratio=0.25
-    --accept=other:80 --egress=0.0.0.0/0,::/0 --audit=true --readiness=true
+    --accept=other:80 --egress=0.0.0.0/0,::/0 --audit=true --readiness=true --member-of=db
     --restart-condition=on-failure --restart-delay=1s --restart-max-attempts=3 --restart-window=2m
     --constraint=node.role==worker --placement-pref=spread=node.labels.zone
     --replicas-max-per-node=2 --reserve-memory=16m --reserve-cpu=0.25
@@ -131,6 +131,7 @@ services:
     x-weft-egress: [0.0.0.0/0, '::/0']
     x-weft-audit: true
     x-weft-readiness: true
+    x-weft-member-of: db
     x-weft-routes:
       - {name: a.example.com/api, port: 80, certificate: key, allow: 192.0.2.0/24, basic-auth: key, timeout: 45s}
       - {name: b.example.com, port: 81, tls: false, redirect: a.example.com}
@@ -393,6 +394,7 @@ pub fn services() -> [v1::ServiceSpec; 2] {
         max_error_ratio: Some(0.25),
         job_timeout: None,
         readiness: Some(true),
+        member_of: "db".into(),
         in_project: false,
         rules: Some(v1::NetworkRules {
             accept: Some(v1::RuleList { rules: vec!["other:80".into()] }),

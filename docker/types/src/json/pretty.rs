@@ -58,6 +58,7 @@ pub fn service(service: &v1::Service) -> String {
     page.text("Ports:\t", &port::text(&service.ports));
     page.list("Named Ports:", &Vec::from_iter(spec.named_ports.iter().map(named_port::text)), " ");
     page.text("Prefer Near:", &spec.prefer_near);
+    page.text("Member Of:", &spec.member_of);
     if spec.readiness.unwrap_or(spec.in_project) {
         page.text("Readiness:", "unhealthy tasks keep running");
     }

@@ -25,6 +25,7 @@ objects! {
         "MaxErrorRatio" max_error_ratio: Option<f64> [omitempty unsupported],
         "JobTimeout" job_timeout: Option<u64> [omitempty unsupported],
         "Readiness" readiness: Option<bool> [omitempty unsupported],
+        "MemberOf" member_of: Option<String> [omitempty unsupported],
         "Rules" rules: Option<Rules> [omitempty unsupported],
         "EndpointSpec" endpoint: EndpointSpec,
         "UpdateConfig" update: Option<UpdateConfig> [omitempty],
@@ -102,6 +103,7 @@ impl ServiceSpec {
             max_error_ratio,
             job_timeout,
             readiness,
+            member_of,
             in_project,
             rules,
             // These come in a header, and are never shown.
@@ -123,6 +125,7 @@ impl ServiceSpec {
             max_error_ratio: max_error_ratio.and_then(|it| view.own(it)),
             job_timeout: job_timeout.and_then(|span| view.own(nanoseconds(Some(span)))),
             readiness: view.own(true).filter(|_| readiness.unwrap_or(*in_project)),
+            member_of: view.own(member_of.clone()).filter(|name| !name.is_empty()),
             endpoint: EndpointSpec::new(spec, view),
             update: update.map(UpdateConfig::new),
             rollback: rollback.map(UpdateConfig::new),
@@ -146,6 +149,7 @@ impl ServiceSpec {
             max_error_ratio: _,
             job_timeout: _,
             readiness: _,
+            member_of: _,
             rules: _,
         } = self;
         if !name.is_empty() {

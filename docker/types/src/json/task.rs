@@ -76,6 +76,11 @@ pub fn is_unready(task: &v1::Task) -> bool {
     is_wanted(task) && task.status.as_ref().is_some_and(|status| status.unready)
 }
 
+/// Returns why a member of a database that is due to stop keeps running.
+pub fn delayed_stop(task: &v1::Task) -> Option<&v1::Stuck> {
+    task.stuck.as_ref().filter(|_| runs(task))
+}
+
 /// Returns a text such as `pulling 40 %` while the task's node gets the image.
 pub fn pull_progress(task: &v1::Task) -> Option<&str> {
     let message = task.status.as_ref()?.message.as_str();

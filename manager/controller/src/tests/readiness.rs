@@ -6,7 +6,7 @@ use super::{replacing::release, *};
 
 impl World {
     /// Reports the result of the readiness check of the n-th live task.
-    fn check(&mut self, index: usize, passes: bool) {
+    pub(super) fn check(&mut self, index: usize, passes: bool) {
         let task = self.live().remove(index);
         let has_served = passes || task.ran_since.is_some();
         let report = TaskReport {

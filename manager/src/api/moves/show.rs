@@ -66,9 +66,13 @@ pub(crate) fn started(state: &State, found: &VolumeMove) -> v1::VolumeMove {
         shown.tasks = names(users.filter(|it| !it.status.state.is_final() || was_stopped(it)));
     }
     if found.stage == MoveStage::Copied {
-        shown.waiting = moves::waits_for(state, found)
-            .map(|it| format!("waiting for {it}"))
-            .unwrap_or_default();
+        let mut delayed = moves::users(state, spec).filter(|task| task.awaits_members());
+        if let Some(stuck) = delayed.find_map(|task| task.stuck.clone()) {
+            shown.waiting = stuck.reason;
+            shown.hint = stuck.hint;
+        } else if let Some(awaited) = moves::waits_for(state, found) {
+            shown.waiting = format!("waiting for {awaited}");
+        }
     } else if is_latest {
         add_start(state, found, &mut shown);
     }

@@ -89,6 +89,9 @@ impl Draft {
                 change.notices.extend(hosts::notices::of_service(&self.state, service));
                 if before.service(service.id).is_some_and(|old| old.started != service.started) {
                     change.notices.extend(inherit::notices(&self.state, service));
+                    change
+                        .notices
+                        .extend(weft_manager_controller::members::notices(&self.state, service));
                 }
                 change
                     .notices

@@ -75,6 +75,9 @@ fn obstacle(state: &State, service: &Service) -> Option<v1::Stuck> {
         });
     }
     let new = state.tasks_of(service.id).filter(|task| task.spec_version == service.spec_version);
-    let pending = new.filter_map(|task| task.stuck.as_ref()).find(|it| !it.hint.is_empty());
+    let pending = new
+        .filter(|task| task.node.is_none())
+        .filter_map(|task| task.stuck.as_ref())
+        .find(|it| !it.hint.is_empty());
     pending.map(|pending| value::stuck(pending, None))
 }

@@ -1,0 +1,254 @@
+//! Decides whether a member of a database that replicates itself may be stopped.
+//!
+//! The members are the slots of a service whose replicas have their own data, or those of all
+//! services that name one database. Every voluntary stop asks [`check_stop`].
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use weft_model::{
+    Command, Service, State, Task, Time,
+    object::{NodeState, PendingReason, Slot},
+};
+
+use crate::{
+    draft::Draft,
+    hold, moves, rollout, scale,
+    slots::{self, fills, is_current, is_ending, is_in_touch, matches_spec, node_of, serves},
+    volumes::Obstacle,
+};
+
+/// Reason why a member keeps running.
+#[derive(Clone, Debug)]
+pub struct Wait {
+    pub obstacle: Obstacle,
+    /// Time at which the answer may change although the state does not.
+    pub until: Option<Time>,
+}
+
+struct Member<'a> {
+    service: &'a Service,
+    slot: Slot,
+    /// Newest first.
+    tasks: Vec<Arc<Task>>,
+}
+
+/// The way in which a member is missing. The text follows its name.
+enum Absence {
+    /// The member needs help.
+    Lasting(String),
+    Passing(&'static str),
+    /// The member serves, and counts from this time.
+    Fresh(Time),
+}
+
+/// Checks that a task may be stopped although nothing is wrong with it.
+///
+/// # Errors
+/// If it serves, and as many other members are missing as its service updates at once.
+pub fn check_stop(state: &State, task: &Task, now: Time) -> Result<(), Wait> {
+    let service = state.service(task.service).filter(|service| service.spec.has_members());
+    let Some(service) = service.filter(|_| task.is_ready()) else { return Ok(()) };
+    let mut missing = Vec::new();
+    for member in all(state, service).iter().filter(|member| !member.has(task)) {
+        missing.extend(member.absence(state, task, now).map(|absence| (member.name(), absence)));
+    }
+    if missing.len() < budget(service) {
+        return Ok(());
+    }
+    let mut texts = Vec::new();
+    let mut lasting = 0;
+    let mut times = Vec::new();
+    for (name, absence) in &missing {
+        let text = match absence {
+            Absence::Lasting(text) => {
+                lasting += 1;
+                text.as_str()
+            }
+            Absence::Passing(text) => text,
+            Absence::Fresh(until) => {
+                times.push(*until);
+                "has only just started"
+            }
+        };
+        texts.push(format!("{name} {text}"));
+    }
+    texts.truncate(NAMED_MAX);
+    let reason = format!("{} is not stopped while {}", task.name(), texts.join(", and "));
+    let hint = if lasting < budget(service) {
+        String::new()
+    } else {
+        format!("bring the missing members back; {}", override_hint(service, lasting + 1))
+    };
+    Err(Wait { obstacle: Obstacle { reason, hint }, until: times.into_iter().min() })
+}
+
+/// Maximum number of missing members that a message names.
+const NAMED_MAX: usize = 3;
+
+/// Returns the number of members that may be missing after a voluntary stop.
+fn budget(service: &Service) -> usize {
+    // The override must also work during a rollback that has settings of its own.
+    match [service.update_config().parallelism, service.spec.update.parallelism] {
+        [0, _] | [_, 0] => usize::MAX,
+        [current, usual] => current.max(usual) as usize,
+    }
+}
+
+fn override_hint(service: &Service, missing: usize) -> String {
+    let name = &service.spec.name;
+    format!(
+        "or let {missing} be missing: weft service update --update-parallelism {missing} {name}"
+    )
+}
+
+/// Asks [`check_stop`] for a controller, and notes the reason of a refusal for [`explain`].
+pub(crate) fn may_stop(draft: &mut Draft, task: &Task) -> bool {
+    let Err(wait) = check_stop(draft.state(), task, draft.now()) else { return true };
+    if let Some(until) = wait.until {
+        draft.wake(until);
+    }
+    draft.delayed_stops.insert(task.id, wait.obstacle);
+    false
+}
+
+/// Records the refusals of this round with their tasks, and clears the earlier ones.
+pub(crate) fn explain(draft: &mut Draft) {
+    let delayed = std::mem::take(&mut draft.delayed_stops);
+    let since = draft.now();
+    let mut commands = Vec::new();
+    for task in draft.tasks().into_iter().filter(|task| task.node.is_some()) {
+        let obstacle = delayed.get(&task.id).filter(|_| task.is_live());
+        let known = task.stuck.as_ref().map(|stuck| Obstacle::new(&stuck.reason, &stuck.hint));
+        if known.as_ref() != obstacle {
+            let stuck = obstacle.cloned().map(|Obstacle { reason, hint }| PendingReason {
+                reason,
+                hint,
+                since,
+            });
+            commands.push(Command::Explain { task: task.id, stuck });
+        }
+    }
+    commands.into_iter().for_each(|command| draft.decide(command));
+}
+
+/// Returns warnings about the members of a service whose spec has just changed.
+pub fn notices(state: &State, service: &Service) -> Vec<String> {
+    if !service.spec.has_members() {
+        return Vec::new();
+    }
+    let wanted = scale::wanted(state, service);
+    let surplus = || state.tasks_of(service.id).filter(|task| !wanted.contains(&task.slot));
+    let outdated =
+        rollout::leaving(state, service).filter(|task| !state.has_spec(task, &service.spec));
+    let wait = outdated
+        .chain(surplus())
+        .filter(|task| fills(state, task))
+        .filter_map(|task| check_stop(state, task, state.now()).err())
+        .find(|wait| !wait.obstacle.hint.is_empty());
+    let mut notices = Vec::from_iter(
+        wait.map(|Wait { obstacle, .. }| format!("{}; {}", obstacle.reason, obstacle.hint)),
+    );
+    let before = service.previous.as_ref().and_then(|previous| previous.mode.replicas());
+    if let Some((before, after)) = before.zip(service.spec.mode.replicas())
+        && (1..before).contains(&after)
+    {
+        let name = &service.spec.name;
+        notices.push(format!(
+            "with {after} of its {before} members, {name} may survive fewer failures"
+        ));
+    }
+    notices
+}
+
+/// Returns the members of the database of a service.
+fn all<'a>(state: &'a State, service: &'a Service) -> Vec<Member<'a>> {
+    let mut members = Vec::new();
+    for part in state.with_fellows(service) {
+        let mut slots = slots::of(state, part);
+        let wanted: BTreeSet<Slot> = match part.spec.mode.replicas() {
+            // Scaling to 0 is how one stops a member that has its own service.
+            Some(0) if part.id != service.id => [Slot::Replica(1)].into(),
+            Some(_) => scale::wanted(state, part),
+            None => state
+                .nodes()
+                .filter(|node| matches_spec(state, part, node))
+                .map(|node| Slot::Node(node.id))
+                .filter(|slot| slots.contains_key(slot))
+                .collect(),
+        };
+        for slot in wanted {
+            members.push(Member {
+                service: part,
+                slot,
+                tasks: slots.remove(&slot).unwrap_or_default(),
+            });
+        }
+    }
+    members
+}
+
+impl Member<'_> {
+    fn name(&self) -> String {
+        match self.slot {
+            Slot::Replica(number) => format!("{}.{number}", self.service.spec.name),
+            Slot::Node(node) => format!("{}.{}", self.service.spec.name, node.short()),
+        }
+    }
+
+    fn has(&self, task: &Task) -> bool {
+        self.service.id == task.service && self.slot == task.slot
+    }
+
+    /// Returns why the member cannot stand in for the task `asker`.
+    fn absence(&self, state: &State, asker: &Task, now: Time) -> Option<Absence> {
+        let Some(task) = self.tasks.iter().rfind(|task| serves(state, task)) else {
+            return Some(self.without_service(state));
+        };
+        if moves::is_stopping(state, task) {
+            return Some(Absence::Passing("moves to another node"));
+        }
+        let config = self.service.update_config();
+        let mut settling = config.delay;
+        // A rollout watches its own first batch, but not that of another service.
+        if self.service.id != asker.service {
+            if self.service.is_paused() && is_current(self.service, task) && task.attempt > 0 {
+                return Some(Absence::Lasting("has failed its update".to_owned()));
+            }
+            settling = settling.max(config.first_watch());
+        }
+        let until = task.status.since + settling;
+        let has_returned =
+            self.tasks.iter().any(|old| old.id != task.id && old.ran_since.is_some());
+        (has_returned && until > now).then_some(Absence::Fresh(until))
+    }
+
+    fn without_service(&self, state: &State) -> Absence {
+        let lasting = |text: &str| Absence::Lasting(text.to_owned());
+        if self.service.stopped || self.service.spec.mode.replicas() == Some(0) {
+            return lasting("is stopped");
+        }
+        let open = || self.tasks.iter().filter(|task| !task.status.state.is_final());
+        let mut unseen = open().filter(|task| !is_in_touch(state, task));
+        if !open().any(|task| is_in_touch(state, task))
+            && let Some(node) = unseen.find_map(|task| node_of(state, task))
+        {
+            let how = if node.state == NodeState::Down { "is down" } else { "does not answer" };
+            return lasting(&format!("is on {}, which {how}", node.description.hostname));
+        }
+        let is_updated = hold::open_update(state, self.service).is_some();
+        match open().find(|task| fills(state, task)) {
+            _ if open().any(|task| is_ending(state, task)) => Absence::Passing("restarts"),
+            None if self.tasks.is_empty() => Absence::Passing("starts"),
+            None => lasting("has ended"),
+            Some(task) if task.stuck.as_ref().is_some_and(|stuck| !stuck.hint.is_empty()) => {
+                lasting("is pending")
+            }
+            Some(task) if is_updated && !is_current(self.service, task) => {
+                Absence::Passing("restarts")
+            }
+            Some(task) if task.status.unready => lasting("is not ready"),
+            Some(task) if task.attempt > 1 => lasting("keeps failing"),
+            Some(_) => Absence::Passing("starts"),
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! Members of databases that replicate themselves.
+
+use weft_model::{ServiceId, command::UpdateKind, object::MoveStage, spec::ServiceSpec};
+
+use super::{volumes::volume, *};
+
+fn by_slot(spec: &mut ServiceSpec) {
+    spec.container.mounts = vec![volume("data{{.Task.Slot}}")];
+    spec.readiness = true;
+}
+
+fn renew(spec: &mut ServiceSpec) {
+    spec.container.env.push("RELEASE=next".to_owned());
+}
+
+/// Returns a cluster with the members `s1` to `s3`, each a service of its own.
+fn with_fellows() -> World {
+    let mut world = World::new(3, "10.0.0.0/24");
+    for number in 1..=3 {
+        world.other(number, 1, |spec| {
+            spec.member_of = "db".to_owned();
+            spec.container.mounts = vec![volume(&format!("data{number}"))];
+        });
+    }
+    world.finish();
+    world
+}
+
+impl World {
+    fn serving(&self) -> usize {
+        self.state.tasks().filter(|task| crate::slots::serves(&self.state, task)).count()
+    }
+
+    fn renew_fellows(&mut self) {
+        for id in (1..=3).map(|number| ServiceId::from_bytes([number; 32])) {
+            let mut spec = Arc::clone(&self.state.service(id).unwrap().spec);
+            renew(Arc::make_mut(&mut spec));
+            let kind = UpdateKind::Update;
+            self.apply(Command::UpdateService { id, expect: None, spec, vips: [].into(), kind });
+        }
+    }
+
+    /// Lets a minute pass in which copies succeed, and returns the fewest tasks that served.
+    fn fewest_serving(&mut self) -> usize {
+        let mut fewest = usize::MAX;
+        for _ in 0..60 {
+            self.run_controllers();
+            fewest = fewest.min(self.serving());
+            self.run_workers();
+            for found in self.state.clone().moves() {
+                let is_of_node = |stage: &MoveStage| !stage.excludes_tasks();
+                if let Some(stage) = found.stage.next().filter(is_of_node) {
+                    self.apply(Command::AdvanceMove { id: found.id, stage });
+                }
+            }
+            self.now = self.now + Duration::from_secs(1);
+        }
+        fewest
+    }
+}
+
+#[test]
+fn no_command_stops_a_second_member_and_each_goes_on_when_the_first_is_back() {
+    type Order = fn(&mut World);
+    let orders: [(Order, &str); 3] = [
+        (|world| world.update(renew), "1:new@n1 2:new@n2 3:new@n3"),
+        (
+            |world| world.update(|spec| spec.mode = Mode::Replicated { replicas: 2 }),
+            "1:new@n1 2:new@n2",
+        ),
+        (
+            |world| world.change_node(3, |spec| spec.availability = Availability::Drain),
+            "1:new@n1 2:new@n2 3:new@n4",
+        ),
+    ];
+    for (order, expected) in orders {
+        for absence in [NodeState::Down, NodeState::Silent] {
+            let mut world = World::running(4, 3, by_slot);
+            world.set_node(2, absence);
+            order(&mut world);
+            assert_eq!(world.fewest_serving(), 2);
+            world.assert_pending("is not stopped while web.2 is on n2");
+            world.set_node(2, NodeState::Ready);
+            assert_eq!(world.fewest_serving(), 2);
+            assert_eq!(world.outline(), expected);
+            assert!(world.state.tasks().all(|task| task.stuck.is_none()));
+        }
+    }
+}
+
+#[test]
+fn parallelism_overrides_the_wait() {
+    let mut world = World::running(5, 5, by_slot);
+    world.set_node(5, NodeState::Down);
+    world.update(renew);
+    assert_eq!(world.fewest_serving(), 4);
+    world.update(|spec| spec.update.parallelism = 2);
+    assert_eq!(world.fewest_serving(), 3);
+    assert!(world.outline().starts_with("1:new@n1 2:new@n2 3:new@n3 4:new@n4 "));
+}
+
+#[test]
+fn members_that_do_not_serve_are_replaced_together() {
+    let mut world = World::running(3, 3, by_slot);
+    world.check(1, false);
+    world.check(2, false);
+    world.update(renew);
+    world.run_controllers();
+    assert_eq!(world.outline(), "1:old@n1 2:old@n2? 2:new@n2? 3:old@n3? 3:new@n3?");
+}
+
+#[test]
+fn update_and_drains_share_one_budget() {
+    let mut world = World::running(5, 3, by_slot);
+    world.update(renew);
+    for number in [2, 3] {
+        world.change_node(number, |spec| spec.availability = Availability::Drain);
+    }
+    assert_eq!(world.fewest_serving(), 2);
+    assert_eq!(world.outline(), "1:new@n1 2:new@n4 3:new@n5");
+}
+
+#[test]
+fn services_of_one_database_are_updated_in_turn() {
+    let mut world = with_fellows();
+    world.renew_fellows();
+    assert_eq!(world.fewest_serving(), 2);
+    assert!(world.live().iter().all(|task| task.is_ready() && task.spec_version == 2));
+}
+
+#[test]
+fn release_that_crashes_one_service_does_not_reach_its_fellows() {
+    let mut world = with_fellows();
+    world.renew_fellows();
+    world.settle();
+    let first =
+        world.live().into_iter().find(|task| task.is_ready() && task.spec_version == 2).unwrap();
+    world.report(first.node.unwrap(), &first, TaskState::Failed);
+    assert_eq!(world.fewest_serving(), 2);
+    world.assert_pending("s1.1 has failed its update");
+}
