@@ -144,7 +144,8 @@ pub(super) async fn drain(
 ) -> Result {
     let (what, name) = (&what("node drain", &args.node), one_line(&node.hostname));
     let remaining = async || {
-        let request = v1::PlanDrainRequest { node: node.id.clone(), measure: args.plan };
+        let request =
+            v1::PlanDrainRequest { node: node.id.clone(), measure: args.plan, reboot: false };
         call!(client, what, moves.plan_drain(request))
     };
     let own = async || -> Result<Vec<VolumeMove>> {
@@ -164,7 +165,7 @@ pub(super) async fn drain(
         request_id: request_id(),
         ..Default::default()
     };
-    print_notices(&remaining().await?.notices, context)?;
+    warn_of_drain(&remaining().await?, context)?;
     call!(client, what, nodes.update(request))?;
     let mut ended: BTreeSet<_> = earlier.into_iter().map(|it| it.id).collect();
     let (mut report, mut result) = (Report::default(), Ok(()));
@@ -229,8 +230,16 @@ fn plan_drain(
     if moves.is_empty() && left.tasks.is_empty() {
         context.line(&emptied(node, left))?;
     }
-    print_notices(&left.notices, context)?;
+    print_notices(&left.interruptions, context)?;
+    warn_of_drain(left, context)?;
     check_left(what, node, left, context)
+}
+
+fn warn_of_drain(left: &v1::PlanDrainResponse, context: &mut Context<'_>) -> Result {
+    for wait in left.waits.iter().filter(|wait| !wait.hint.is_empty()) {
+        warn(&format!("the drain waits: {}; {}", wait.reason, wait.hint), context)?;
+    }
+    print_notices(&left.notices, context)
 }
 
 fn emptied(node: &str, left: &v1::PlanDrainResponse) -> String {

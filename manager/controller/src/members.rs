@@ -3,6 +3,8 @@
 //! The members are the slots of a service whose replicas have their own data, or those of all
 //! services that name one database. Every voluntary stop asks [`check_stop`].
 
+pub mod absence;
+
 use std::{collections::BTreeSet, sync::Arc};
 
 use weft_model::{
@@ -204,6 +206,14 @@ impl Member<'_> {
         let Some(task) = self.tasks.iter().rfind(|task| serves(state, task)) else {
             return Some(self.without_service(state));
         };
+        if let Some(node) =
+            node_of(state, task).filter(|node| node.is_rebooting() && task.node != asker.node)
+        {
+            return Some(Absence::Lasting(format!(
+                "is on {}, which reboots",
+                node.description.hostname
+            )));
+        }
         if moves::is_stopping(state, task) {
             return Some(Absence::Passing("moves to another node"));
         }

@@ -1,7 +1,7 @@
 //! Specs after an update: with a field mask, the current spec with the named fields replaced;
 //! without one, the semantics of release 0.1.0.
 
-use weft_model::spec::{Field, Invalid, NodeSpec, ServiceSpec};
+use weft_model::spec::{Availability, Field, Invalid, NodeSpec, ServiceSpec};
 use weft_proto::{
     convert::{
         level::{keep_newer, of_sender},
@@ -104,6 +104,12 @@ pub(super) fn node(present: &NodeSpec, request: &UpdateNodeRequest) -> Result<No
     }
     if let Some(wire) = role {
         next.role = role_of(wire)?.unwrap_or(next.role);
+    }
+    // A drain after an interrupted reboot must move the volumes.
+    let is_activated =
+        present.availability == Availability::Drain && next.availability != Availability::Drain;
+    if request.availability.is_some() || is_activated {
+        next.labels.remove(weft_model::Node::REBOOT_LABEL);
     }
     for key in &request.label_rm {
         next.labels.remove(key);

@@ -8,6 +8,7 @@ use tonic::{Code, Request, Response, Status};
 use weft_manager_controller::{
     forecast,
     ids::IdSource,
+    members::absence,
     moves::{self, Group, Obstacle},
     volumes::{self, Home, node_name},
 };
@@ -116,6 +117,16 @@ impl VolumeMoveService for Api {
         let (manager, asked) = (self.manager()?, origin_of(&request)?.asked);
         let (state, request) = (manager.current().await?, request.into_inner());
         let (node, now) = (resolve::node(&state, &request.node, asked)?, manager.core.clock.now());
+        let interruptions = absence::interruptions(&state, &node);
+        if request.reboot {
+            return Ok(Response::new(v1::PlanDrainResponse {
+                tasks: show::names(absence::in_transit(&state, &node)),
+                drained: node.spec.availability == Availability::Drain,
+                waits: show::waits(absence::reboot_obstacles(&state, &node, now)),
+                interruptions,
+                ..Default::default()
+            }));
+        }
         let plan = manager.core.with_ids(|ids| moves::drain::plan(&state, node.id, now, ids));
         let moves = match request.measure {
             true => measured(&manager, &state, plan).await,
@@ -141,6 +152,8 @@ impl VolumeMoveService for Api {
             after.map(|(after, _)| forecast::evictions(&after, &node)).unwrap_or_default();
         let staying = volumes::unbound_data(&state, &node);
         Ok(Response::new(v1::PlanDrainResponse {
+            waits: show::waits(absence::waits(&state, &node, now)),
+            interruptions,
             staying,
             moves,
             tasks,

@@ -3,7 +3,28 @@
 use std::sync::Arc;
 
 use super::{Referent, State};
-use crate::{object::Service, stack};
+use crate::{
+    object::{Node, Service},
+    spec::Availability,
+    stack,
+};
+
+impl Node {
+    /// Label of a node that `cluster reboot` has drained.
+    pub const REBOOT_LABEL: &str = "weft.rebooting";
+    /// Value of that label. Clients of 0.4.0 set another one, and wait for the volumes to leave.
+    pub const KEEP_DATA: &str = "keep-data";
+
+    /// Returns whether the node is drained for a short absence, so that its volumes stay.
+    pub fn is_rebooting(&self) -> bool {
+        self.spec.availability == Availability::Drain
+            && self
+                .spec
+                .labels
+                .get(Self::REBOOT_LABEL)
+                .is_some_and(|value| value == Self::KEEP_DATA)
+    }
+}
 
 impl State {
     /// Returns the other services that are members of the same database.

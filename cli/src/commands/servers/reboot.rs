@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 
 use weft_client::{Client, Error, call, once, request_id};
 use weft_install::{Server, health};
+use weft_model::Node;
 use weft_operations::{
     objects::{Objects, service_name},
     problems::is_present,
 };
-use weft_proto::v1::{self, Availability, TaskState};
+use weft_proto::v1::{self, Availability};
 
 use super::{logins_of, open, progress, warn};
 use crate::{
@@ -18,8 +19,6 @@ use crate::{
 };
 
 const WHAT: &str = "cluster reboot";
-/// Label of a node that this command has drained, so that the next run activates it after an interruption.
-const MARK: &str = "weft.rebooting";
 
 struct Reboot<'a> {
     args: &'a RebootArgs,
@@ -65,6 +64,23 @@ pub async fn run(client: &Client, args: &RebootArgs, context: &mut Context<'_>) 
         .or_hint(hint));
     }
     reboot.check_nodes(&all)?;
+    for (index, (_, node)) in order.iter().enumerate() {
+        let plan = reboot.plan(node).await?;
+        if !plan.moves.is_empty() {
+            warn(
+                &format!("a leader before 0.5.0 moves the volumes of {} away", node.hostname),
+                context,
+            );
+        }
+        plan.interruptions.iter().for_each(|text| warn(text, context));
+        // The other nodes wait for the one at which the last run was interrupted.
+        if index == 0 || !is_marked(order[0].1) {
+            plan.waits
+                .iter()
+                .filter(|wait| !wait.hint.is_empty())
+                .try_for_each(|wait| Err(refusal(node, wait)))?;
+        }
+    }
     if args.plan {
         return order.iter().try_for_each(|(_, node)| {
             context.line(&format!(
@@ -103,8 +119,9 @@ async fn read(client: &Client) -> Result<Objects, Error> {
     Objects::read(client).await.map_err(|status| client.refused(WHAT, &status))
 }
 
+/// Returns whether an interrupted run has drained the node, so that this one activates it.
 fn is_marked(node: &v1::Node) -> bool {
-    node.spec.as_ref().is_some_and(|it| it.labels.contains_key(MARK))
+    node.spec.as_ref().is_some_and(|it| it.labels.contains_key(Node::REBOOT_LABEL))
 }
 
 /// Jobs come and go by themselves.
@@ -141,6 +158,25 @@ impl Reboot<'_> {
             .await?)
     }
 
+    async fn plan(&self, node: &v1::Node) -> Result<v1::PlanDrainResponse, Error> {
+        let request = v1::PlanDrainRequest { node: node.id.clone(), measure: false, reboot: true };
+        call!(self.manager(), WHAT, moves.plan_drain(request))
+    }
+
+    /// Fails unless the managers let the node go.
+    async fn check_leave(&self, node: &v1::Node) -> Result<(), Error> {
+        self.check_nodes(&read(self.manager()).await?)?;
+        let plan = self.plan(node).await?;
+        if let Some(wait) = plan.waits.first() {
+            return Err(refusal(node, wait));
+        }
+        match plan.tasks.first().filter(|_| plan.drained) {
+            Some(task) => Err(Error::refused(format!("task {task}"), "it has not moved")
+                .or_hint(format!("weft node ps {}", node.hostname))),
+            None => Ok(()),
+        }
+    }
+
     async fn recover(&self) -> Result {
         let is_watched = |it: &&v1::Service| self.healthy.contains(&it.id);
         self.until(|all| {
@@ -161,8 +197,10 @@ impl Reboot<'_> {
             ..Default::default()
         };
         match availability {
-            Availability::Drain => request.label_add.extend([(MARK.to_owned(), true.to_string())]),
-            _ => request.label_rm.push(MARK.to_owned()),
+            Availability::Drain => request
+                .label_add
+                .extend([(Node::REBOOT_LABEL.to_owned(), Node::KEEP_DATA.to_owned())]),
+            _ => request.label_rm.push(Node::REBOOT_LABEL.to_owned()),
         }
         Ok(call!(self.manager(), WHAT, nodes.update(request)).map(drop)?)
     }
@@ -174,11 +212,8 @@ impl Reboot<'_> {
         if drains {
             progress(&self.servers[index], "draining", context);
             self.set(node, Availability::Drain).await?;
-            self.until(|all| {
-                drained(all, node, &self.healthy).and_then(|()| self.check_nodes(all))
-            })
-            .await?;
         }
+        health::wait(WHAT, self.args.timeout, async || self.check_leave(node).await).await?;
         let server = &mut self.servers[index];
         progress(server, "rebooting", context);
         server.reboot(self.args.timeout).await?;
@@ -232,23 +267,7 @@ impl Reboot<'_> {
     }
 }
 
-/// A task may stay if its successor has no place, as that of a database has not.
-fn drained(all: &Objects, node: &v1::Node, healthy: &BTreeSet<String>) -> Result<(), Error> {
-    let state = weft_docker_types::json::task::state_of;
-    let waits =
-        |it: &&v1::Task| it.stuck.is_some() && it.desired_state() != v1::DesiredState::Shutdown;
-    let busy = all.tasks.iter().filter(|it| healthy.contains(&it.service_id)).find(|it| {
-        match it.node_id == node.id {
-            true => {
-                state(it) <= TaskState::Running
-                    && (it.desired_state() != v1::DesiredState::Running
-                        || !all.tasks_of(&it.service_id).iter().any(waits))
-            }
-            false => !it.node_id.is_empty() && !it.node_down && state(it) < TaskState::Running,
-        }
-    });
-    busy.map_or(Ok(()), |it| {
-        Err(Error::refused(format!("task {}", it.name), "it has not moved")
-            .or_hint(format!("weft service ps {}", it.service_name)))
-    })
+fn refusal(node: &v1::Node, wait: &v1::Stuck) -> Error {
+    let hint = if wait.hint.is_empty() { "weft top" } else { &wait.hint };
+    Error::refused(format!("node {} cannot reboot", node.hostname), &wait.reason).or_hint(hint)
 }

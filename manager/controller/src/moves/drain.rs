@@ -22,7 +22,9 @@ const NAMED_MAX: usize = 3;
 pub(super) fn run(draft: &mut Draft, ids: &mut dyn IdSource) {
     let is_drained = |id: &NodeId| {
         let node = draft.state().node(*id);
-        node.is_some_and(|node| node.spec.availability == Availability::Drain && node.in_touch())
+        node.is_some_and(|node| {
+            node.spec.availability == Availability::Drain && node.in_touch() && !node.is_rebooting()
+        })
     };
     let nodes: BTreeSet<_> =
         draft.state().bindings().map(|it| it.node).filter(is_drained).collect();

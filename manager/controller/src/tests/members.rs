@@ -139,3 +139,34 @@ fn release_that_crashes_one_service_does_not_reach_its_fellows() {
     assert_eq!(world.fewest_serving(), 2);
     world.assert_pending("s1.1 has failed its update");
 }
+
+fn reboot_obstacles(world: &World, number: u8) -> Vec<String> {
+    let node = world.state.node(node_id(number)).unwrap();
+    let obstacles = crate::members::absence::reboot_obstacles(&world.state, node, world.now);
+    obstacles.into_iter().map(|obstacle| obstacle.reason).collect()
+}
+
+#[test]
+fn node_that_reboots_keeps_its_data_and_has_the_only_member_that_may_stop() {
+    let mut world = World::running(4, 3, by_slot);
+    world.change_node(2, |spec| {
+        spec.availability = Availability::Drain;
+        spec.labels.insert(Node::REBOOT_LABEL.to_owned(), Node::KEEP_DATA.to_owned());
+    });
+    assert_eq!(world.fewest_serving(), 3);
+    assert_eq!(world.state.moves().count(), 0);
+    assert!(reboot_obstacles(&world, 2).is_empty());
+    assert_eq!(
+        reboot_obstacles(&world, 3),
+        ["web.3 is not stopped while web.2 is on n2, which reboots"]
+    );
+}
+
+#[test]
+fn node_with_half_of_the_members_may_not_reboot() {
+    for (members, expected) in [(4, &["n1 has 2 of the 4 members of web"][..]), (5, &[])] {
+        let mut world = World::running(3, members, by_slot);
+        world.pass(60);
+        assert_eq!(reboot_obstacles(&world, 1), expected);
+    }
+}

@@ -19,6 +19,11 @@ pub(super) fn names<'a>(tasks: impl Iterator<Item = &'a Arc<Task>>) -> Vec<Strin
     tasks.map(|task| task.name()).collect::<BTreeSet<_>>().into_iter().collect()
 }
 
+pub(super) fn waits(obstacles: Vec<Obstacle>) -> Vec<v1::Stuck> {
+    let stuck = |Obstacle { reason, hint }| v1::Stuck { reason, hint, ..Default::default() };
+    obstacles.into_iter().map(stuck).collect()
+}
+
 pub(super) fn planned(
     state: &State,
     group: &Group,
