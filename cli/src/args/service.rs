@@ -491,6 +491,9 @@ pub struct OneOffFlags {
 #[derive(Debug, Args)]
 pub struct ServiceRebalanceArgs {
     pub service: String,
+    /// Also move the volumes of members of a database that share a node
+    #[arg(long)]
+    pub volumes: bool,
     /// Show the moves, and change nothing
     #[arg(long)]
     pub plan: bool,

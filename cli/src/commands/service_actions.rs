@@ -47,18 +47,37 @@ pub(super) async fn rebalance(
     let (service, plan) = (args.service.clone(), args.plan);
     let what = what("service rebalance", &service);
     super::unnamed_volumes::of_services(client, vec![service.clone()], context).await?;
-    let request = v1::RebalanceServiceRequest { service, plan, request_id: request_id() };
+    let request = v1::RebalanceServiceRequest {
+        service,
+        plan,
+        volumes: args.volumes,
+        request_id: request_id(),
+    };
+    super::leader::check_understands(client, &what, "RebalanceServiceRequest", &request).await?;
     let answer = call!(client, &what, services.rebalance(request))?;
     let width = answer.moves.iter().map(|it| it.task_name.len()).max().unwrap_or(0);
     for it in &answer.moves {
         let nodes = one_line(&format!("{} -> {}", it.from_hostname, it.to_hostname));
         context.line(&format!("{:width$}  {nodes}", it.task_name))?;
     }
+    for found in &answer.volume_moves {
+        if plan || args.wait.detach {
+            let tasks = found.tasks.join(", ");
+            let volumes = found.volumes.join(", ");
+            context.line(&one_line(&format!(
+                "{tasks}  {} -> {}, with {volumes}",
+                found.source, found.target
+            )))?;
+        } else {
+            super::volume_move::follow(client, &what, &found.id, context).await?;
+        }
+    }
     context.out.flush()?;
-    if answer.moves.is_empty() {
+    if answer.moves.is_empty() && answer.volume_moves.is_empty() {
         writeln!(context.err, "No task to move.")?;
     }
     match answer.bound_tasks {
+        _ if !answer.volume_moves.is_empty() => {}
         0 => {}
         1 => writeln!(context.err, "1 task stays with its volume.")?,
         count => writeln!(context.err, "{count} tasks stay with their volumes.")?,

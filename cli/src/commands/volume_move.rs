@@ -68,7 +68,7 @@ pub(super) async fn run(
         plan: args.plan,
         request_id: request_id(),
     };
-    let Some(mut found) = call!(client, what, moves.start(request))?.volume_move else {
+    let Some(found) = call!(client, what, moves.start(request))?.volume_move else {
         return context.line(&one_line(&format!("{} is on {node} already.", args.volume)));
     };
     if args.plan {
@@ -78,18 +78,27 @@ pub(super) async fn run(
     if args.detach {
         return context.line(&found.id);
     }
+    follow(client, what, &found.id, context).await
+}
+
+/// Shows the progress of a move until it has ended.
+pub(super) async fn follow(
+    client: &Client,
+    what: &str,
+    id: &str,
+    context: &mut Context<'_>,
+) -> Result {
+    let gone = || CliError::refused(what, "one of its nodes was removed").or_hint("weft volume ls");
     let mut report = Report::default();
     loop {
+        let next = moves(client, what, id).await;
+        report.clear(context)?;
+        let found = next?.pop().ok_or_else(gone)?;
         report.show(&found, context)?;
         if is_over(&found) {
             return check(what, &found);
         }
         tokio::time::sleep(POLL).await;
-        let next = moves(client, what, &found.id).await;
-        report.clear(context)?;
-        let gone =
-            || CliError::refused(what, "one of its nodes was removed").or_hint("weft volume ls");
-        found = next?.pop().ok_or_else(gone)?;
     }
 }
 

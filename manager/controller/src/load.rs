@@ -54,6 +54,15 @@ impl Load {
                     all.entry(node).and_modify(|count| *count -= 1);
                 }
             }
+            for tasks in
+                state.fellows(service).flat_map(|fellow| slots::of(state, fellow).into_values())
+            {
+                let node = tasks
+                    .iter()
+                    .filter(|task| task.is_live())
+                    .find_map(|task| node_of(state, task));
+                node.inspect(|node| spread.add(node));
+            }
             let mut faulty = faulty_nodes(state, service, now);
             let unsound = state.nodes().filter(|node| {
                 node.description.disk_full
@@ -77,10 +86,12 @@ impl Load {
         self.services.get(&service)
     }
 
-    pub(crate) fn add(&mut self, service: ServiceId, node: Arc<Node>) {
+    pub(crate) fn add(&mut self, state: &State, service: &Service, node: Arc<Node>) {
         self.ranking.remove(&self.rank(&node));
         *self.all.entry(node.id).or_default() += 1;
-        self.services.entry(service).and_modify(|load| load.spread.add(&node));
+        for part in state.with_fellows(service) {
+            self.services.entry(part.id).and_modify(|load| load.spread.add(&node));
+        }
         self.ranking.insert(self.rank(&node), node);
     }
 

@@ -4,6 +4,7 @@
 //! services that name one database. Every voluntary stop asks [`check_stop`].
 
 pub mod absence;
+pub mod crowding;
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -149,6 +150,9 @@ pub fn notices(state: &State, service: &Service) -> Vec<String> {
         .find(|wait| !wait.obstacle.hint.is_empty());
     let mut notices = Vec::from_iter(
         wait.map(|Wait { obstacle, .. }| format!("{}; {}", obstacle.reason, obstacle.hint)),
+    );
+    notices.extend(
+        crowding::problem(state, service).map(|found| format!("{}; {}", found.reason, found.hint)),
     );
     let before = service.previous.as_ref().and_then(|previous| previous.mode.replicas());
     if let Some((before, after)) = before.zip(service.spec.mode.replicas())

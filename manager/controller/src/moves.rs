@@ -17,6 +17,7 @@ pub use crate::volumes::Obstacle;
 use crate::{draft::Draft, ids::IdSource, members, slots};
 pub use group::{Group, users};
 pub use target::check;
+pub(crate) use target::outcome;
 
 /// Longest time without progress for which the last pass may keep the tasks stopped.
 const STALL: Duration = Duration::from_secs(300);

@@ -78,7 +78,7 @@ pub(crate) fn run(draft: &mut Draft) {
                     draft.decide(command);
                 }
                 draft.decide(Command::Assign { task: task.id, node: node.id });
-                load.add(service.id, node);
+                load.add(draft.state(), &service, node);
             }
             Err(obstacle) => {
                 set_pending(draft, &task, &obstacle);

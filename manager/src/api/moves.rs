@@ -8,7 +8,7 @@ use tonic::{Code, Request, Response, Status};
 use weft_manager_controller::{
     forecast,
     ids::IdSource,
-    members::absence,
+    members::{self, absence, crowding},
     moves::{self, Group, Obstacle},
     volumes::{self, Home, node_name},
 };
@@ -45,9 +45,21 @@ impl VolumeMoveService for Api {
         let (manager, asked) = (self.manager()?, origin_of(&request)?.asked);
         let request = request.into_inner();
         check_volume_name(&request.volume).map_err(|error| invalid(&error))?;
+        let mut notices = Vec::new();
         let choice = |state: &State, ids: &mut dyn IdSource| {
             let target = resolve::node(state, &request.node, asked)?.id;
-            Ok(match wish(state, &request.volume, target, ids)? {
+            let wish = wish(state, &request.volume, target, ids)?;
+            if let Wish::New(group, _) = &wish {
+                notices = Vec::from_iter(crowding::notices(state, &[(group, target)]));
+                let waits = group
+                    .holders(state)
+                    .filter_map(|task| members::check_stop(state, task, state.now()).err());
+                let lasting = waits.filter(|wait| request.plan && !wait.obstacle.hint.is_empty());
+                notices.extend(
+                    lasting.map(|wait| format!("the move waits: {}", wait.obstacle.reason)),
+                );
+            }
+            Ok(match wish {
                 Wish::New(group, target) if !request.plan => {
                     let (id, spec) = (MoveId::from_bytes(ids.bytes()), group.spec(target, false));
                     (vec![Command::StartMove { id, spec }], Wish::UnderWay(id))
@@ -57,6 +69,7 @@ impl VolumeMoveService for Api {
         };
         let name = named(&request)?;
         let decided = manager.decide_all(name.clone(), choice).await?;
+        manager.warn(notices);
         let state = manager.view();
         let first =
             || Some(Wish::UnderWay(state.repeated(&name?)?.into_result().ok()?.id.parse().ok()?));
@@ -128,6 +141,7 @@ impl VolumeMoveService for Api {
             }));
         }
         let plan = manager.core.with_ids(|ids| moves::drain::plan(&state, node.id, now, ids));
+        let crowded = crowding_by(&state, &plan);
         let moves = match request.measure {
             true => measured(&manager, &state, plan).await,
             false => {
@@ -148,8 +162,9 @@ impl VolumeMoveService for Api {
         let spec = NodeSpec { availability: Availability::Drain, ..node.spec.clone() };
         let commands = vec![Command::UpdateNode { id: node.id, expect: None, spec }];
         let after = state.attempt(&Proposal { request: None, now, commands, note: None });
-        let notices =
+        let mut notices =
             after.map(|(after, _)| forecast::evictions(&after, &node)).unwrap_or_default();
+        notices.extend(crowded);
         let staying = volumes::unbound_data(&state, &node);
         Ok(Response::new(v1::PlanDrainResponse {
             waits: show::waits(absence::waits(&state, &node, now)),
@@ -175,6 +190,15 @@ impl VolumeMoveService for Api {
         self.manager()?.decide_all(None, choice).await?;
         Ok(Response::new(v1::ReportMoveResponse {}))
     }
+}
+
+/// Returns warnings about the members that the moves of a drain bring together.
+pub(super) fn crowding_by(
+    state: &State,
+    plan: &[(Group, Result<NodeId, Obstacle>)],
+) -> Vec<String> {
+    let moves = plan.iter().filter_map(|(group, target)| Some((group, *target.as_ref().ok()?)));
+    Vec::from_iter(crowding::notices(state, &Vec::from_iter(moves)))
 }
 
 fn wish(

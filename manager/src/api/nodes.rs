@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use tonic::{Code, Request, Response, Status};
-use weft_manager_controller::{forecast, ids::IdSource, keys, volumes::notices};
+use weft_manager_controller::{forecast, ids::IdSource, keys, moves::drain, volumes::notices};
 use weft_model::{
     Command, Node, NodeId, Rejected, Rotation, State,
     assignments::RELAYS_MAX,
     command::Force,
     object::NodeState,
     schema::level_of,
-    spec::{NodeSpec, Role},
+    spec::{Availability, NodeSpec, Role},
     tunnel::{WIREGUARD_PORT, tunnel_ports},
 };
 use weft_proto::{
@@ -71,7 +71,8 @@ impl NodeService for Api {
         {
             votes::wait_for_successors(&manager, &node).await;
         }
-        let choice = |state: &State, _: &mut dyn IdSource| {
+        let mut crowded = Vec::new();
+        let choice = |state: &State, ids: &mut dyn IdSource| {
             let node = resolve::node(state, &request.node, asked)?;
             let expect = (request.version != 0).then_some(request.version);
             let spec = changes::node(&node.spec, &request).map_err(|error| invalid(&error))?;
@@ -96,12 +97,22 @@ impl NodeService for Api {
                 let checked = votes::check_demotion(state, &manager.store().status(), &node);
                 checked.map_err(|rejected| refused(&rejected))?;
             }
+            if spec.availability == Availability::Drain
+                && node.spec.availability != Availability::Drain
+            {
+                crowded = super::moves::crowding_by(
+                    state,
+                    &drain::plan(state, node.id, state.now(), ids),
+                );
+            }
             Ok(Command::UpdateNode { id: node.id, expect, spec })
         };
         let (id, state) = manager.decide(name, choice).await?;
         let node = resolve::node(&state, &id, None)?;
-        let notices =
-            [notices::of_node(&state, &node), forecast::evictions(&state, &node)].concat();
+        let mut notices = forecast::evictions(&state, &node);
+        if !node.is_rebooting() {
+            notices = [notices::of_node(&state, &node), notices, crowded].concat();
+        }
         let node = Some(in_detail(&manager, &state, &node));
         Ok(Response::new(UpdateNodeResponse { node, notices }))
     }

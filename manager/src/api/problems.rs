@@ -1,7 +1,7 @@
 //! `ProblemService`, and the one list of problems that alerts and metrics read too.
 
 use tonic::{Request, Response};
-use weft_manager_controller::volumes::forks;
+use weft_manager_controller::{members::crowding, volumes::forks};
 use weft_manager_health::{self as health, Problem, Severity, Subject, node::Standing};
 use weft_model::{State, Time, spec::Role};
 use weft_proto::v1::{self, problem_service_server::ProblemService};
@@ -166,5 +166,16 @@ fn of_certificates_and_volumes(state: &State, now: Time) -> Vec<Problem> {
             fork.hint,
         ))
     });
-    of_routes.chain(of_volumes).collect()
+    let of_members = state.services().filter_map(|service| {
+        let found = crowding::problem(state, service)?;
+        let subject = Subject::new("service", &service.spec.name).of(service.id);
+        let problem = subject.problem(
+            "spread",
+            Severity::Warning,
+            format!("{subject}: {}", found.reason),
+            found.hint,
+        );
+        Some(Problem { patience: Problem::PLANNED, ..problem })
+    });
+    of_routes.chain(of_volumes).chain(of_members).collect()
 }

@@ -2,12 +2,13 @@
 
 use tonic::{Code, Status};
 use weft_manager_controller::{
-    ids::IdSource,
+    ids::{IdSource, SeededIds},
+    members::crowding,
     rebalance::{self, Plan},
     runs,
     volumes::node_name,
 };
-use weft_model::{Command, State};
+use weft_model::{Command, State, id::MoveId};
 use weft_proto::{
     convert::{
         service::service as to_wire,
@@ -16,7 +17,7 @@ use weft_proto::{
     v1::{self, rebalance_service_response::Move},
 };
 
-use super::Api;
+use super::{Api, moves::show};
 use crate::{resolve, shared::named};
 
 pub(super) async fn run(
@@ -51,22 +52,40 @@ pub(super) async fn rebalance(
     request: &v1::RebalanceServiceRequest,
 ) -> Result<v1::RebalanceServiceResponse, Status> {
     let manager = api.manager()?;
-    let choice = |state: &State| {
+    let choice = |state: &State, ids: &mut dyn IdSource| {
         let service = resolve::service(state, &request.service)?;
         let plan = rebalance::plan(state, &service).map_err(|error| refused(&error))?;
-        let answer = describe(state, &plan);
+        let mut answer = describe(state, &plan);
         // A paused rebalance has to be ended even if nothing is left to move.
         let is_news = service.is_paused()
             || (service.update_in_progress().is_none() && !plan.moves.is_empty());
         let command = Command::Rebalance { id: service.id, moves: plan.moves };
-        Ok::<_, Status>((Vec::from_iter(is_news.then_some(command)), answer))
+        let mut commands = Vec::from_iter(is_news.then_some(command));
+        if request.volumes {
+            let moves = crowding::plan(state, &service, ids).map_err(|obstacle| {
+                let hint = Some(obstacle.hint.as_str()).filter(|hint| !hint.is_empty());
+                hinted(Code::FailedPrecondition, obstacle.reason, hint)
+            })?;
+            for (group, target) in moves {
+                let id = MoveId::from_bytes(ids.bytes());
+                let shown_id = if request.plan { String::new() } else { id.to_string() };
+                answer.volume_moves.push(v1::VolumeMove {
+                    id: shown_id,
+                    ..show::planned(state, &group, Ok(target))
+                });
+                commands.push(Command::StartMove { id, spec: group.spec(target, false) });
+            }
+        }
+        Ok::<_, Status>((commands, answer))
     };
     let answer = match request.plan {
-        true => Some(choice(&*manager.current().await?)?.1),
-        false => manager.decide_all(named(request)?, |state, _| choice(state)).await?,
+        true => Some(choice(&*manager.current().await?, &mut SeededIds::new(rand::random()))?.1),
+        false => manager.decide_all(named(request)?, choice).await?,
     };
     let state = manager.view();
     let service = resolve::service(&state, &request.service)?;
+    let crowded = crowding::problem(&state, &service).filter(|_| !request.volumes);
+    manager.warn(Vec::from_iter(crowded.map(|found| format!("{}; {}", found.reason, found.hint))));
     let repeated = || describe(&state, &Plan { moves: service.rebalance.clone(), bound: 0 });
     let answer = answer.unwrap_or_else(repeated);
     Ok(v1::RebalanceServiceResponse { service: Some(to_wire(&state, &service)), ..answer })
@@ -82,5 +101,10 @@ fn describe(state: &State, plan: &Plan) -> v1::RebalanceServiceResponse {
         to_hostname: node_name(state, to),
     });
     let bound_tasks = u32::try_from(plan.bound).unwrap_or(u32::MAX);
-    v1::RebalanceServiceResponse { service: None, moves: moves.collect(), bound_tasks }
+    v1::RebalanceServiceResponse {
+        service: None,
+        moves: moves.collect(),
+        bound_tasks,
+        volume_moves: Vec::new(),
+    }
 }

@@ -129,7 +129,7 @@ fn trouble(all: &Objects, service: &v1::Service) -> Option<Error> {
     let spec = service.spec.as_ref().filter(|it| !weft_docker_types::json::service::is_job(it))?;
     // Waiting would not end the other causes.
     let is_about_tasks =
-        |cause: &str| !["crashes", "limits", "recurring-readiness"].contains(&cause);
+        |cause: &str| !["crashes", "limits", "recurring-readiness", "spread"].contains(&cause);
     let found = all.problems_of(&service.id).find(|problem| {
         problem.kind == "service"
             && is_about_tasks(&problem.cause)
@@ -254,6 +254,7 @@ impl Reboot<'_> {
                 let request = v1::RebalanceServiceRequest {
                     service: service.id.clone(),
                     plan: false,
+                    volumes: false,
                     request_id: request_id(),
                 };
                 if let Err(error) =

@@ -88,7 +88,11 @@ fn choose(
     ids: &mut dyn IdSource,
 ) -> Result<(NodeId, State), Obstacle> {
     check_source(state, group)?;
-    let (failures, services) = (failures(state, group), group.services());
+    let failures = failures(state, group);
+    let own = group.services().into_iter().filter_map(|id| state.service(id));
+    let services = BTreeSet::from_iter(
+        own.flat_map(|service| state.with_fellows(service)).map(|service| service.id),
+    );
     let recent = Vec::from_iter(failures.iter().filter(|it| retry_at(it, &failures) > Some(now)));
     let delayed = |failed: &VolumeMove| {
         let [source, target] = [group.node, failed.spec.target].map(|id| node_name(state, id));
@@ -103,11 +107,13 @@ fn choose(
     let mut nodes: Vec<&Arc<Node>> = state.nodes().filter(|node| node.id != group.node).collect();
     nodes.sort_by_cached_key(|node| {
         let tasks = || state.tasks_on(node.id).filter(|task| task.is_live());
-        let arriving =
-            state.moves().filter(|it| it.spec.target == node.id && it.stage.is_undecided());
+        let arriving = || {
+            state.moves().filter(|found| found.spec.target == node.id && found.stage.is_undecided())
+        };
         let failed = failures.iter().filter(|it| it.spec.target == node.id).count();
-        let siblings = tasks().filter(|task| services.contains(&task.service)).count();
-        (failed, siblings, tasks().count() + arriving.count(), node.number)
+        let siblings = tasks().filter(|task| services.contains(&task.service)).count()
+            + arriving().filter(|found| !found.spec.services.is_disjoint(&services)).count();
+        (failed, siblings, tasks().count() + arriving().count(), node.number)
     });
     let mut obstacles = Vec::from_iter(recent.iter().map(|failed| delayed(failed)));
     for node in nodes.iter().filter(|node| recent.iter().all(|it| it.spec.target != node.id)) {

@@ -64,7 +64,12 @@ impl Group {
         MoveSpec { volumes, source: self.node, target, services, drains }
     }
 
-    pub(super) fn services(&self) -> BTreeSet<ServiceId> {
+    /// Returns whether the slot of a task moves with the group.
+    pub(crate) fn has(&self, task: &Task) -> bool {
+        self.slots.contains(&(task.service, task.slot))
+    }
+
+    pub(crate) fn services(&self) -> BTreeSet<ServiceId> {
         self.slots.iter().map(|(service, _)| *service).collect()
     }
 

@@ -26,8 +26,18 @@ pub fn check(
     target: NodeId,
     ids: &mut dyn IdSource,
 ) -> Result<(), Obstacle> {
+    outcome(state, group, target, ids).map(drop)
+}
+
+/// Like [`check`], and returns the state as it would be after the move.
+pub(crate) fn outcome(
+    state: &State,
+    group: &Group,
+    target: NodeId,
+    ids: &mut dyn IdSource,
+) -> Result<State, Obstacle> {
     check_source(state, group)?;
-    try_out(state, group, target, ids).map(drop)
+    try_out(state, group, target, ids)
 }
 
 pub(super) fn check_source(state: &State, group: &Group) -> Result<(), Obstacle> {

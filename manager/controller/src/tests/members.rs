@@ -1,8 +1,11 @@
 //! Members of databases that replicate themselves.
 
-use weft_model::{ServiceId, command::UpdateKind, object::MoveStage, spec::ServiceSpec};
+use weft_model::{
+    ServiceId, command::UpdateKind, id::MoveId, object::MoveStage, spec::ServiceSpec,
+};
 
 use super::{volumes::volume, *};
+use crate::{ids::IdSource as _, members::crowding};
 
 fn by_slot(spec: &mut ServiceSpec) {
     spec.container.mounts = vec![volume("data{{.Task.Slot}}")];
@@ -169,4 +172,39 @@ fn node_with_half_of_the_members_may_not_reboot() {
         world.pass(60);
         assert_eq!(reboot_obstacles(&world, 1), expected);
     }
+}
+
+#[test]
+fn services_of_one_database_avoid_each_other_even_for_a_busy_node() {
+    let mut world = World::running(2, 5, super::volumes::on(1));
+    for number in [1, 2] {
+        world.other(number, 1, |spec| spec.member_of = "db".to_owned());
+    }
+    world.settle();
+    assert_eq!(world.running_on(2), 1);
+}
+
+#[test]
+fn members_on_one_node_are_named_and_parted_in_turn() {
+    let mut world = World::running(3, 3, |spec| {
+        by_slot(spec);
+        super::volumes::on(1)(spec);
+    });
+    let problem =
+        |world: &World| crowding::problem(&world.state, world.state.service(WEB).unwrap());
+    assert_eq!(problem(&world), None);
+    world.update(|spec| spec.placement.constraints.clear());
+    world.finish();
+    assert_eq!(
+        problem(&world).unwrap().reason,
+        "web.1 and web.2 and web.3 share n1, while n2 has no member"
+    );
+    let plan = crowding::plan(&world.state, world.state.service(WEB).unwrap(), &mut world.ids);
+    for (group, target) in plan.unwrap() {
+        let id = MoveId::from_bytes(world.ids.bytes());
+        world.apply(Command::StartMove { id, spec: group.spec(target, false) });
+    }
+    assert_eq!(world.fewest_serving(), 2);
+    assert_eq!([1, 2, 3].map(|number| world.running_on(number)), [1, 1, 1]);
+    assert_eq!(problem(&world), None);
 }

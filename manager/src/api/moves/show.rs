@@ -24,7 +24,7 @@ pub(super) fn waits(obstacles: Vec<Obstacle>) -> Vec<v1::Stuck> {
     obstacles.into_iter().map(stuck).collect()
 }
 
-pub(super) fn planned(
+pub(crate) fn planned(
     state: &State,
     group: &Group,
     target: Result<NodeId, Obstacle>,
