@@ -360,8 +360,8 @@ pub struct EndpointItem {
     /// Whether the name of the service leads to this starting task while no other serves.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_fallback: bool,
-    /// Whether the endpoint is a task that should run, of a service with named ports. Its names exist
-    /// whatever its state.
+    /// Whether the endpoint is a task that should run, of a service with named ports, or one with the
+    /// addresses that its slot keeps. Its names exist whatever its state.
     #[serde(default, skip_serializing_if = "is_default")]
     pub expected: bool,
     /// Place of the endpoint, if its service prefers near tasks.
@@ -608,7 +608,7 @@ impl State {
             silent,
             starting,
             is_fallback,
-            expected: self.expected_task(attachment.holder).is_some(),
+            expected: self.expected_task(attachment).is_some(),
             site: service.and_then(|service| self.site(service, node)),
             other_subnets: Vec::new(),
             hostname: hostname.clone(),

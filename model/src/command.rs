@@ -468,6 +468,15 @@ pub enum Command {
         task: TaskId,
         from: Option<TaskId>,
     },
+    /// Makes the addresses of a task those of its slot.
+    KeepAddresses {
+        task: TaskId,
+    },
+    /// Replaces the addresses with which a held task was prepared.
+    Reattach {
+        task: TaskId,
+        attachments: Vec<NewAttachment>,
+    },
     /// Lets a held task start.
     Proceed {
         task: TaskId,
@@ -703,6 +712,8 @@ impl Command {
                 | Self::RemoveService { .. }
                 | Self::CreateTask { .. }
                 | Self::Inherit { .. }
+                | Self::KeepAddresses { .. }
+                | Self::Reattach { .. }
                 | Self::Proceed { .. }
                 | Self::Retain { .. }
                 | Self::Doubt { .. }

@@ -41,6 +41,7 @@ mod rules;
 mod runs;
 mod secret;
 mod service;
+mod slot_address;
 mod stack_release;
 mod task;
 mod team;
@@ -313,6 +314,8 @@ impl State {
                 self.make_successor(*id, *held, *like)
             }
             Command::Inherit { task, from } => self.edit_task(*task, |task| task.inherits = *from),
+            Command::KeepAddresses { task } => self.keep_addresses(*task),
+            Command::Reattach { task, attachments } => self.reattach(*task, attachments),
             Command::Proceed { task } => self.edit_task(*task, |task| task.held = false),
             Command::Retain { task, spec_version } => {
                 self.edit_task(*task, |task| task.spec_version = *spec_version)

@@ -9,6 +9,7 @@ use weft_model::{
 
 use crate::draft::Draft;
 use crate::ids::IdSource;
+use crate::members;
 
 /// Assigns addresses to all tasks without any, except those that need one from a plugin.
 pub(crate) fn run(draft: &mut Draft, ids: &mut dyn IdSource) {
@@ -24,6 +25,9 @@ pub(crate) fn run(draft: &mut Draft, ids: &mut dyn IdSource) {
     for task in waiting {
         if draft.is_full() {
             return;
+        }
+        if !task.held && members::addresses::awaits_release(draft.state(), &task) {
+            continue;
         }
         let same = (task.service, task.spec_version);
         if let Some(refused) = failed.get(&same) {
@@ -57,6 +61,9 @@ fn choose(
                     return Err(Rejected::Address { address, network, reason });
                 }
             }
+            fixed.extend(
+                members::addresses::available(state, task, usage.network).unwrap_or_default(),
+            );
             let addresses = state.choose_addresses_beside(usage.network, &fixed)?;
             let id = AttachmentId::from_bytes(ids.bytes());
             Ok(NewAttachment { id, network: usage.network, addresses })

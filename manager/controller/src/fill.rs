@@ -10,6 +10,7 @@ use crate::ids::IdSource;
 use crate::{
     draft::Draft,
     hold,
+    members::addresses,
     restart::{self, Start},
     slots::{
         self, best, fills, has_started, is_current, is_ending, is_in_touch, may_stay, node_of,
@@ -116,12 +117,22 @@ fn last<'a>(state: &State, tasks: &'a [Arc<Task>]) -> Option<&'a Task> {
 }
 
 /// Stops the duplicates in a slot, and lets a held task start when it is alone.
-pub(crate) fn settle(draft: &mut Draft, service: &Service, tasks: &[Arc<Task>]) {
+pub(crate) fn settle(
+    draft: &mut Draft,
+    service: &Service,
+    tasks: &[Arc<Task>],
+    ids: &mut dyn IdSource,
+) {
     let state = draft.state();
     let present: Vec<_> = tasks.iter().filter(|task| fills(state, task)).collect();
     if let [only] = present[..] {
         let is_alone = !tasks.iter().any(|task| is_ending(state, task));
-        if only.held && is_alone && is_in_touch(state, only) {
+        if only.held
+            && is_alone
+            && is_in_touch(state, only)
+            && !addresses::awaits_release(state, only)
+        {
+            addresses::take_over(draft, only, ids);
             draft.decide(Command::Proceed { task: only.id });
         }
         return;

@@ -4,6 +4,7 @@
 //! services that name one database. Every voluntary stop asks [`check_stop`].
 
 pub mod absence;
+pub(crate) mod addresses;
 pub mod crowding;
 
 use std::{collections::BTreeSet, sync::Arc};

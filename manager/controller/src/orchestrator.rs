@@ -29,7 +29,8 @@ pub(crate) fn run(draft: &mut Draft, ids: &mut dyn IdSource) {
         }
         // Decisions about one slot do not change the others.
         let mut slots = slots::of(draft.state(), &service);
-        slots.values().for_each(|tasks| settle(draft, &service, tasks));
+        slots.values().for_each(|tasks| settle(draft, &service, tasks, ids));
+        members::addresses::keep(draft, &service);
         if service.spec.mode.is_job() {
             jobs::run(draft, &service, &wanted, ids);
             runs::advance(draft, &service, &wanted);

@@ -11,6 +11,7 @@ use crate::{
     schema::Level,
     spec::Near,
     state::State,
+    task_state::Desired,
 };
 
 /// Level from which nodes understand [`UnplacedItem`] and sites.
@@ -31,16 +32,20 @@ pub struct UnplacedItem {
 pub type Site = u64;
 
 impl State {
-    /// Returns the task of a holder, if it has names although it may not be ready.
-    pub(super) fn expected_task(&self, holder: Holder) -> Option<&Task> {
-        let Holder::Task(task) = holder else { return None };
-        let task = self.task(task).filter(|task| task.is_live())?;
+    /// Returns the task of an attachment, if it has names although it may not be ready.
+    pub(super) fn expected_task(&self, attachment: &Attachment) -> Option<&Task> {
+        let Holder::Task(task) = attachment.holder else { return None };
+        let task = self.task(task)?;
+        if let Some(kept) = self.slot_addresses(task, attachment.network) {
+            return (*kept == attachment.addresses && task.desired != Desired::Remove)
+                .then_some(&**task);
+        }
         let listed = self.level() >= DISCOVERY && self.service(task.service)?.spec.lists_ports();
-        listed.then_some(&**task)
+        (listed && task.is_live()).then_some(&**task)
     }
 
     pub(super) fn unplaced_item(&self, attachment: &Attachment) -> Option<UnplacedItem> {
-        let task = self.expected_task(attachment.holder).filter(|task| task.node.is_none())?;
+        let task = self.expected_task(attachment).filter(|task| task.node.is_none())?;
         self.network(attachment.network).filter(|network| !network.spec.ingress)?;
         Some(UnplacedItem {
             network: attachment.network,

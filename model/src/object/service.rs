@@ -95,6 +95,9 @@ pub struct Service {
     /// Pin from the last `compose pull` or `compose build`, for the next deployment.
     #[serde(default, skip_serializing_if = "is_default")]
     pub next_image: Option<crate::spec::ImagePin>,
+    /// For the members of a database: the addresses that each new task of a slot gets, by network.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub slot_addresses: BTreeMap<u32, BTreeMap<NetworkId, Vec<IpAddr>>>,
 }
 
 impl Service {

@@ -74,6 +74,9 @@ impl State {
         let taken = |address: &IpAddr| {
             self.is_taken(id, address) || self.services.refers(Referent::FixedAddress(*address))
         };
+        let is_reserved = |address: &IpAddr| {
+            taken(address) || self.services.refers(Referent::SlotAddress(id, *address))
+        };
         let mut chosen: Vec<IpAddr> = given.to_vec();
         for family in [Family::V4, Family::V6] {
             if given.iter().any(|address| family.is_of(*address)) {
@@ -81,7 +84,11 @@ impl State {
             }
             let subnets: Vec<_> =
                 network.subnets.iter().filter(|s| family.is_of(s.cidr.addr())).collect();
-            let found = subnets.iter().find_map(|subnet| subnet.choose(&taken, self.now).ok());
+            let first = |avoided: &dyn Fn(&IpAddr) -> bool| {
+                subnets.iter().find_map(|subnet| subnet.choose(avoided, self.now).ok())
+            };
+            // Slots that were scaled away must not use up a network.
+            let found = first(&is_reserved).or_else(|| first(&taken));
             match found {
                 Some(address) => chosen.push(address),
                 None if subnets.is_empty() => {}

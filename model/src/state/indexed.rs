@@ -27,6 +27,8 @@ pub(super) enum Referent {
     Address(NetworkId, IpAddr),
     /// The address that the task of a service must have.
     FixedAddress(IpAddr),
+    /// An address that a slot of a service keeps between its tasks.
+    SlotAddress(NetworkId, IpAddr),
     /// The services of one-off commands.
     OneOff,
     /// One of several networks of a service.
@@ -120,7 +122,11 @@ impl Refers for Service {
         let affinity = self.spec.placement.affinities().next().map(|_| Referent::Affinity);
         let fixed = self.spec.container.addresses.iter().copied().map(Referent::FixedAddress);
         let one_off = self.spec.container.one_off.map(|_| Referent::OneOff);
+        let kept = self.slot_addresses.values().flatten().flat_map(|(network, addresses)| {
+            addresses.iter().map(|address| Referent::SlotAddress(*network, *address))
+        });
         vips.chain(networks)
+            .chain(kept)
             .chain(ingress)
             .chain(fixed)
             .chain(one_off)

@@ -49,6 +49,7 @@ impl State {
             stopped: false,
             started: None,
             next_image: None,
+            slot_addresses: BTreeMap::new(),
         };
         self.services.insert_mut(id, Arc::new(service));
         self.check_affinity(id)?;
@@ -81,6 +82,9 @@ impl State {
         }
         next.spec = Arc::clone(spec);
         next.vips = vips.clone();
+        if !spec.has_members() {
+            next.slot_addresses.clear();
+        }
         let old = &service.spec.container;
         if old.image != spec.container.image || old.image_pin != spec.container.image_pin {
             next.next_image = None;

@@ -366,7 +366,7 @@ impl TaskReport {
     }
 }
 
-fn invalid_transition(task: &Task, what: &str) -> Rejected {
+pub(super) fn invalid_transition(task: &Task, what: &str) -> Rejected {
     Rejected::Forbidden {
         what: format!("task {} cannot be {what}", task.name()),
         why: format!(

@@ -208,3 +208,43 @@ fn members_on_one_node_are_named_and_parted_in_turn() {
     assert_eq!([1, 2, 3].map(|number| world.running_on(number)), [1, 1, 1]);
     assert_eq!(problem(&world), None);
 }
+
+#[test]
+fn members_keep_their_addresses() {
+    let addresses = |world: &World| {
+        let of_task = |task: &Arc<Task>| {
+            world.state.attachment(task.attachments[0]).unwrap().addresses.clone()
+        };
+        Vec::from_iter(world.live().iter().map(of_task))
+    };
+    let crash: fn(&mut World) = |world| {
+        for task in world.live().iter().filter(|task| task.node.is_some()) {
+            world.report(task.node.unwrap(), task, TaskState::Failed);
+        }
+    };
+    let events: [&dyn Fn(&mut World); 5] = [
+        &|world| world.update(renew),
+        &crash,
+        &|world| {
+            (1..=3).for_each(|number| world.set_node(number, NodeState::Down));
+            world.settle();
+            (1..=3).for_each(|number| world.set_node(number, NodeState::Ready));
+            crash(world);
+        },
+        &|world| world.change_node(1, |spec| spec.availability = Availability::Drain),
+        &|world| {
+            world.update(|spec| spec.mode = Mode::Replicated { replicas: 0 });
+            world.finish();
+            world.update(|spec| spec.mode = Mode::Replicated { replicas: 3 });
+        },
+    ];
+    let mut world = World::running(3, 3, by_slot);
+    let first = addresses(&world);
+    for (index, event) in events.iter().enumerate() {
+        let tasks = world.ids();
+        event(&mut world);
+        world.fewest_serving();
+        assert_ne!(world.ids(), tasks, "event {index}");
+        assert_eq!(addresses(&world), first, "event {index}");
+    }
+}

@@ -145,7 +145,7 @@ impl TaskOwner<'_> {
             }
             None => {}
         }
-        match driver.start(self).await {
+        match self.start().await {
             Ok(pid) => self.supervise(pid).await,
             Err(Abort::Cancelled) => TaskOutcome::shutdown(),
             Err(Abort::Failed { message, .. }) => {
@@ -160,6 +160,27 @@ impl TaskOwner<'_> {
                 TaskOutcome { exit_code, ..TaskOutcome::failed(message) }
             }
         }
+    }
+
+    /// Starts the container. One that was prepared with other addresses is created again, because its
+    /// hosts file has them.
+    async fn start(&mut self) -> Result<i32, Abort> {
+        let driver = self.driver;
+        loop {
+            let started = driver.start(self).await;
+            let Some(task) = self.reattached().filter(|_| started.is_err()) else { return started };
+            tracing::info!(task = %task.id.short(), "the task takes over the addresses of its slot");
+            driver.context.runtime.remove(&driver.id).await?;
+            self.task = Task::clone(&task);
+        }
+    }
+
+    /// Returns the newest assignment of the task, if that has other addresses.
+    fn reattached(&self) -> Option<Arc<Task>> {
+        self.wanted
+            .borrow()
+            .clone()
+            .filter(|task| task.is_live() && task.attachments != self.task.attachments)
     }
 
     fn node_fault(&self) -> Option<String> {
@@ -370,7 +391,7 @@ impl Owner for TaskOwner<'_> {
         }
         while self.is_wanted() {
             if !self.is(|task| task.held) {
-                return Ok(());
+                return if self.reattached().is_some() { Err(Abort::Cancelled) } else { Ok(()) };
             }
             self.changed().await;
         }

@@ -119,7 +119,7 @@ impl AssignmentIndex<'_> {
 /// Returns the keys of all names of a member of `service`.
 pub(super) fn keys_of(member: &EndpointItem, service: Option<&ServiceItem>) -> Vec<String> {
     let mut keys = names_of_member(member.network, service, &member.names);
-    if member.visible == Visibility::Shown || member.starting {
+    if member.visible == Visibility::Shown || member.starting || member.expected {
         match member.service.filter(|_| member.has_node_name) {
             Some(id) => keys.push(host_key(Some(&id.to_string()), &member.hostname)),
             None => {
