@@ -310,6 +310,16 @@ pub struct ServiceItem {
     /// The service for which this one runs a single command.
     #[serde(default, skip_serializing_if = "is_default")]
     pub one_off: Option<ServiceId>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub primary_alias: Option<PrimaryAlias>,
+}
+
+/// The only name of a service that leads to its virtual address. The others list its tasks.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PrimaryAlias {
+    pub name: String,
+    /// Whether other services may have the primary, so that this one answers only while it has.
+    pub is_shared: bool,
 }
 
 /// Aliases and virtual addresses of a service on one network.
@@ -360,6 +370,10 @@ pub struct EndpointItem {
     /// Whether the name of the service leads to this starting task while no other serves.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_fallback: bool,
+    /// For a task of a service with a primary check: whether virtual addresses lead to it, whatever
+    /// its visibility.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub primary: Option<bool>,
     /// Whether the endpoint is a task that should run, of a service with named ports, or one with the
     /// addresses that its slot keeps. Its names exist whatever its state.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -429,6 +443,10 @@ fn service_item(service: &Service, is_known: impl Fn(NetworkId) -> bool) -> (Key
         ports: service.spec.listed_ports(),
         prefer_near: service.spec.prefer_near.clone(),
         one_off: service.spec.container.one_off,
+        primary_alias: (!service.spec.primary_alias.is_empty()).then(|| PrimaryAlias {
+            name: service.spec.primary_alias.clone(),
+            is_shared: !service.spec.member_of.is_empty(),
+        }),
     };
     (Key::Service(service.id), Item::Service(Arc::new(item)))
 }
@@ -593,7 +611,8 @@ impl State {
         // have one service each need that to become healthy.
         let is_fallback = starting
             && service.and_then(|id| self.service(id)).is_some_and(|service| {
-                service.spec.in_project && service.spec.mode.replicas() == Some(1)
+                (service.spec.in_project || !service.spec.member_of.is_empty())
+                    && service.spec.mode.replicas() == Some(1)
             });
         Some(EndpointItem {
             network: attachment.network,
@@ -608,6 +627,10 @@ impl State {
             silent,
             starting,
             is_fallback,
+            primary: match attachment.holder {
+                Holder::Task(task) => self.is_primary(self.task(task)?),
+                Holder::External(_) | Holder::Container(_) => None,
+            },
             expected: self.expected_task(attachment).is_some(),
             site: service.and_then(|service| self.site(service, node)),
             other_subnets: Vec::new(),

@@ -162,6 +162,9 @@ pub struct TaskReport {
     /// See [`crate::object::TaskStatus::unready`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub unready: bool,
+    /// Whether the task passes its [`crate::Task::primary_check`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub primary: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -100,6 +100,12 @@ pub struct Settings {
     /// Count the tasks as members of this database, with those of other services that name it
     #[arg(long, value_name = "NAME")]
     pub member_of: Option<String>,
+    /// Send all connections to the task in which this command succeeds; empty removes the check
+    #[arg(long, value_name = "COMMAND")]
+    pub primary_cmd: Option<String>,
+    /// Let only this network alias follow the primary; the other names list all tasks
+    #[arg(long, value_name = "ALIAS")]
+    pub primary_alias: Option<String>,
     #[command(flatten)]
     pub rules: super::traffic::RuleSettings,
     /// Container hostname

@@ -300,7 +300,10 @@ async fn inspect_services(
 
 /// Returns whether a spec has a setting that a leader before 0.5.0 would ignore.
 fn needs_0_5(spec: &v1::ServiceSpec) -> bool {
-    spec.readiness == Some(true) || spec.job_timeout.is_some() || !spec.member_of.is_empty()
+    spec.readiness == Some(true)
+        || spec.job_timeout.is_some()
+        || !spec.member_of.is_empty()
+        || !spec.primary_check.is_empty()
 }
 
 /// Maximum number of retries after concurrent changes.

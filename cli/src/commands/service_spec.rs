@@ -64,6 +64,8 @@ pub fn create(args: &ServiceCreateArgs, name: &str) -> Result<v1::ServiceSpec> {
         job_timeout: None,
         readiness: None,
         member_of: String::new(),
+        primary_check: Vec::new(),
+        primary_alias: String::new(),
         in_project: false,
         rules: None,
         restart: None,
@@ -190,6 +192,17 @@ fn settings(spec: &mut v1::ServiceSpec, given: &Settings) -> Result {
         spec.drain_timeout = Some(duration(timeout));
     }
     spec.readiness = given.readiness.or(spec.readiness);
+    match given.primary_cmd.as_deref() {
+        Some("") => {
+            spec.primary_check.clear();
+            spec.primary_alias.clear();
+        }
+        Some(line) => spec.primary_check = vec!["CMD-SHELL".to_owned(), line.to_owned()],
+        None => {}
+    }
+    if let Some(alias) = &given.primary_alias {
+        spec.primary_alias.clone_from(alias);
+    }
     if let Some(name) = &given.member_of {
         spec.member_of.clone_from(name);
     }

@@ -42,6 +42,10 @@ impl Converter<'_> {
             spec.schedule.as_mut().ok_or_else(missing)?.time_zone = node.text().to_owned();
             validate(&spec, node)?;
         }
+        if let Some(node) = service.get("x-weft-primary-alias") {
+            spec.primary_alias = node.text().to_owned();
+            validate(&spec, node)?;
+        }
         for (key, node) in deploy.entries() {
             self.deploy_key(&mut spec, key, node)?;
             validate(&spec, node)?;
@@ -72,6 +76,9 @@ impl Converter<'_> {
             "x-weft-max-error-ratio" => spec.max_error_ratio = Some(node.parse(super::number)?),
             "x-weft-readiness" => spec.readiness = Some(node.is_true()),
             "x-weft-member-of" => spec.member_of = node.text().into(),
+            "x-weft-primary-cmd" => spec.primary_check = node.texts(),
+            // The alias may come before the check.
+            "x-weft-primary-alias" => {}
             "x-weft-job-timeout" => spec.job_timeout = Some(node.parse(duration)?),
             "x-weft-max-concurrent" => deploy::max_concurrent(spec, node)?,
             "x-weft-schedule" => spec.schedule.get_or_insert_default().cron = node.text().into(),

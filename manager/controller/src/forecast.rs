@@ -194,6 +194,7 @@ pub(crate) fn assume_ended(draft: &mut Draft, task: &Task) {
         unhealthy: false,
         prepared: false,
         unready: false,
+        primary: false,
     };
     draft.decide(Command::Report { node, reports: vec![report] });
 }

@@ -78,7 +78,9 @@ fn begin(
     });
     let mut due: Vec<_> = due.collect();
     due.sort_by_key(|(is_given_up, old, start)| {
-        (*is_given_up, start.attempt == 0, serves(draft.state(), old))
+        // With the primary last, an update costs one failover.
+        let is_primary = draft.state().is_primary(old);
+        (*is_given_up, start.attempt == 0, serves(draft.state(), old), is_primary)
     });
     let room = room(rollout, phases, |slot, phase| match phase {
         Phase::Done | Phase::Stalled | Phase::Due(..) | Phase::Leaving(_) => false,

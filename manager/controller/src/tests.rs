@@ -202,6 +202,7 @@ fn an_unhealthy_task_is_hidden_and_replaced_once_it_has_ended() {
         unhealthy: true,
         prepared: false,
         unready: false,
+        primary: false,
     };
     world.apply(Command::Report { node: node_id(1), reports: vec![report] });
     world.settle();

@@ -55,6 +55,10 @@ impl Services {
         ids.extend(
             self.judged.changed_tasks(state).iter().flat_map(Pair::any).map(|task| task.service),
         );
+        let changed = Vec::from_iter(ids.iter().filter_map(|id| self.judged.service(*id)));
+        ids.extend(
+            changed.iter().flat_map(|service| state.fellows(service)).map(|fellow| fellow.id),
+        );
         if !self.judged.changed_nodes(state).is_empty() {
             ids.extend(state.services().map(|service| service.id));
         } else if !services.is_empty() || !self.judged.has_same_volumes(state) {
@@ -80,6 +84,7 @@ impl Services {
         );
         problems.extend(ignored_limit(state, service));
         problems.extend(paused(state, service));
+        problems.extend(missing_primary(state, service));
 
         let subject = Subject::new("hazard", &service.spec.name).of(service.id);
         let extent = shown.hazards.len() as u64;
@@ -89,6 +94,22 @@ impl Services {
         }));
         problems
     }
+}
+
+fn missing_primary(state: &State, service: &Service) -> Option<Problem> {
+    service.spec.primary_check.as_ref()?;
+    let serving = state.tasks_of(service.id).find(|task| convert::seen::serves(state, task))?;
+    if state.primary(service).is_some_and(|task| convert::seen::down_node(state, task).is_none()) {
+        return None;
+    }
+    let subject = Subject::new("service", &service.spec.name).of(service.id);
+    let text = format!("{subject}: no task passes the primary check");
+    let hint = format!(
+        "weft service logs {}; try the check: weft exec {} COMMAND",
+        service.spec.name,
+        serving.name()
+    );
+    Some(subject.problem("primary", Severity::Critical, text, hint))
 }
 
 /// A paused task still gets its share of the connections, so it must not be forgotten.

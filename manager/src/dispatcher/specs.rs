@@ -142,5 +142,6 @@ fn rejection(task: &Task, error: &Invalid) -> TaskReport {
         unhealthy: false,
         prepared: false,
         unready: false,
+        primary: false,
     }
 }

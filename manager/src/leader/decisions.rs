@@ -96,6 +96,15 @@ fn log_task(state: &State, old: Option<&Arc<Task>>, new: &Task) {
         info!(task, id, reason = stuck.reason, "a task waits");
     }
     let Some(old) = old else { return };
+    if old.status.primary_since != new.status.primary_since {
+        info!(
+            task,
+            id,
+            node,
+            passes = new.status.primary_since.is_some(),
+            "the primary check has a new result"
+        );
+    }
     if old.is_live() && new.desired != Desired::Running && !new.status.state.is_final() {
         info!(task, id, node, reason = stop_reason(state, new), "stopping a task");
     }

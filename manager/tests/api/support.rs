@@ -264,6 +264,7 @@ pub fn running(task: TaskId) -> TaskReport {
         unhealthy: false,
         prepared: false,
         unready: false,
+        primary: false,
     }
 }
 

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, net::IpAddr};
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
-use super::{Assignments, Item, Key};
+use super::{Assignments, Item, Key, Visibility};
 use crate::{
     id::NodeId,
     object::{Holder, Network, Node, NodeState, Task},
@@ -53,6 +53,10 @@ impl State {
                     && let Some((task, node)) = self.task(task).zip(self.node(item.node))
                 {
                     let item = std::sync::Arc::make_mut(item);
+                    if let Some(is_primary) = item.primary {
+                        item.visible =
+                            if is_primary { Visibility::Shown } else { Visibility::Hidden };
+                    }
                     item.names.clear();
                     item.hostname.clear();
                     item.addresses.retain(|it| supports(own, it) && supports(node, it));

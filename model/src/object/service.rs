@@ -186,6 +186,9 @@ pub struct TaskStatus {
     /// passes again.
     #[serde(default, skip_serializing_if = "is_default")]
     pub unready: bool,
+    /// Revision of the state since which the task passes its [`Task::primary_check`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub primary_since: Option<u64>,
 }
 
 /// Progress of a task that keeps its connections for a while before it stops.
@@ -239,6 +242,9 @@ pub struct Task {
     /// The present [`ServiceSpec::job_timeout`] of the task's service.
     #[serde(default, skip_serializing_if = "is_default")]
     pub timeout: Option<Duration>,
+    /// [`ServiceSpec::primary_check`]. An update may change it together with the program.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub primary_check: Option<crate::spec::HealthTest>,
     /// Whether a later task may inherit the files of this one, which must then outlast a power cut.
     #[serde(default, skip_serializing_if = "is_default")]
     pub keeps_files: bool,

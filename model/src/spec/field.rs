@@ -159,6 +159,8 @@ fields! {
     MaxErrorRatio: Setting("max-error-ratio"),
     JobTimeout: Setting("job-timeout"),
     MemberOf: Setting("member-of"),
+    PrimaryCmd: Setting("primary-cmd"),
+    PrimaryAlias: Setting("primary-alias"),
     EndpointMode: Setting("endpoint-mode"),
     RestartCondition: Setting("restart-condition"),
     RestartDelay: Setting("restart-delay"),

@@ -219,6 +219,12 @@ pub struct ServiceSpec {
     /// Name of the database that the service forms with the others of its stack that give this name.
     #[serde(default, skip_serializing_if = "is_default")]
     pub member_of: String,
+    /// Command that passes in the one task that should get the connections to the service.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub primary_check: Option<super::HealthTest>,
+    /// The only name that follows the primary; empty if all names of the service do.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub primary_alias: String,
     /// Whether the service belongs to a Compose project.
     #[serde(default, skip_serializing_if = "is_default")]
     pub in_project: bool,
@@ -271,6 +277,8 @@ impl ServiceSpec {
             job_timeout: None,
             readiness: false,
             member_of: String::new(),
+            primary_check: None,
+            primary_alias: String::new(),
             in_project: false,
             force_update: 0,
             recreated: 0,
@@ -320,6 +328,8 @@ impl ServiceSpec {
             job_timeout: _,
             readiness: _,
             member_of: _,
+            primary_check: _,
+            primary_alias: _,
             in_project: _,
             recreated: _,
             unused_log: _,
@@ -381,7 +391,8 @@ impl ServiceSpec {
     /// `for_vips` says whether the default also applies without published ports.
     pub fn drains_for(&self, for_vips: bool) -> Option<Duration> {
         let default = (for_vips || self.needs_ingress()).then_some(DRAIN_TIMEOUT);
-        let timeout = self.drain_timeout.or(default);
+        // No other task becomes the primary before this one has stopped.
+        let timeout = self.drain_timeout.or(default.filter(|_| self.primary_check.is_none()));
         timeout.filter(|timeout| !timeout.is_zero() && !self.container.host_network)
     }
 
@@ -408,6 +419,7 @@ impl ServiceSpec {
         self.check_updates()?;
         self.check_schedule()?;
         self.check_membership()?;
+        self.check_primary()?;
         self.placement
             .affinities()
             .try_for_each(|(_, name)| check_name(Field::Constraint, name))?;

@@ -46,7 +46,12 @@ impl State {
         let one_offs = services.iter().flat_map(|id| next.one_offs(*id)).map(|job| &job.id);
         let of_services = services.iter().chain(one_offs).flat_map(|id| next.tasks_of(*id));
         let silent = next.nodes.of(Referent::SilentNodes).flat_map(|node| next.tasks_on(node.id));
-        let tasks = tasks.iter().flat_map(Pair::any).chain(of_services).chain(silent);
+        let tasks = tasks
+            .iter()
+            .flat_map(Pair::any)
+            .chain(of_services)
+            .chain(silent)
+            .chain(self.changed_primaries(next));
         let mut members = BTreeSet::from_iter(tasks.flat_map(|task| &task.attachments).copied());
         members.extend(
             self.attachments
@@ -143,6 +148,9 @@ impl State {
                 let attachments = task.attachments.iter().filter_map(|id| next.attachment(*id));
                 touched.networks.extend(attachments.map(|attachment| attachment.network));
             }
+        }
+        for task in self.changed_primaries(next) {
+            touched.networks.extend(task.networks.iter().map(|usage| usage.network));
         }
         // A task on a silent node is visible depending on the other tasks of its service, which
         // may be on other networks during an update.

@@ -41,6 +41,8 @@ pub(super) enum Referent {
     Affinity,
     /// Services that name a database of which they are members.
     Members,
+    /// Services with a primary check.
+    Primary,
     /// Draining tasks that nodes may still send new connections to.
     Withdrawal,
     /// The address of a node, or of its data path.
@@ -130,6 +132,7 @@ impl Refers for Service {
             .chain(ingress)
             .chain(fixed)
             .chain(one_off)
+            .chain(self.spec.primary_check.as_ref().map(|_| Referent::Primary))
             .chain((!self.spec.member_of.is_empty()).then_some(Referent::Members))
             .chain(affinity)
             .chain(names)

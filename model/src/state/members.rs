@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use super::{Referent, State};
 use crate::{
-    object::{Node, Service},
+    object::{Node, Service, Task},
     spec::Availability,
     stack,
+    task_state::TaskState,
 };
 
 impl Node {
@@ -36,6 +37,63 @@ impl State {
                 && other.spec.member_of.eq_ignore_ascii_case(&own.member_of)
                 && stack::name(&other.spec.labels) == stack::name(&own.labels)
         })
+    }
+
+    /// Returns the task that gets the connections of a service with a primary check, which may be one
+    /// of a fellow. If several pass, the first keeps them.
+    ///
+    /// A database does not fail over because a daemon is silent, so the last report of such a node
+    /// holds until another task passes.
+    pub fn primary<'a>(&'a self, service: &'a Service) -> Option<&'a Arc<Task>> {
+        let tasks = self.with_fellows(service).flat_map(|part| self.tasks_of(part.id));
+        let passing = tasks.filter(|task| {
+            let status = &task.status;
+            task.primary_check.is_some()
+                && status.primary_since.is_some()
+                && status.state == TaskState::Running
+                && !status.unready
+                && !status.unhealthy
+        });
+        passing.min_by_key(|task| {
+            let node = task.node.and_then(|id| self.node(id));
+            let is_seen = !task.unconfirmed && node.is_some_and(|node| node.in_touch());
+            (!is_seen, !task.is_live(), task.status.primary_since, task.slot, task.id)
+        })
+    }
+
+    /// Returns whether a task is the primary; `None` if its service has no such check.
+    pub fn is_primary(&self, task: &Task) -> Option<bool> {
+        let service =
+            self.service(task.service).filter(|service| service.spec.primary_check.is_some())?;
+        Some(self.primary(service).is_some_and(|primary| primary.id == task.id))
+    }
+
+    /// Returns the tasks that become the primary in `next`, or cease to be it.
+    pub(super) fn changed_primaries<'a>(&self, next: &'a Self) -> Vec<&'a Arc<Task>> {
+        let mut changed = Vec::new();
+        for service in next.services.of(Referent::Primary) {
+            let before =
+                self.service(service.id).and_then(|old| self.primary(old)).map(|task| task.id);
+            let after = next.primary(service).map(|task| task.id);
+            if before != after {
+                changed.extend(before.into_iter().chain(after).filter_map(|id| next.task(id)));
+            }
+        }
+        changed
+    }
+
+    /// Gives the tasks a changed check. Those of another program keep the one that fits it.
+    pub(super) fn pass_on_primary_check(&mut self, service: &Service) {
+        let check = &service.spec.primary_check;
+        let concerned = self.tasks_of(service.id).filter(|task| {
+            task.is_live()
+                && (check.is_none()
+                    || task.primary_check.is_none()
+                    || *task.container == service.spec.container)
+        });
+        for id in Vec::from_iter(concerned.map(|task| task.id)) {
+            self.change_task(id, |task| task.primary_check.clone_from(check));
+        }
     }
 
     /// Returns a service and its [fellows](Self::fellows).

@@ -174,6 +174,8 @@ impl<'a> Judge<'a> {
             job_timeout: _,
             readiness: _,
             member_of: _,
+            primary_check: _,
+            primary_alias: _,
             in_project: _,
             force_update: _,
             recreated: _,

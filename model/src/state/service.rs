@@ -99,6 +99,9 @@ impl State {
         if replaces && kind == UpdateKind::Rollback {
             self.note_taken_back(&service.spec);
         }
+        if service.spec.primary_check != spec.primary_check {
+            self.pass_on_primary_check(&next);
+        }
         if service.spec.routes != spec.routes {
             self.reroute_tasks(&next);
         }

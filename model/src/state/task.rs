@@ -40,6 +40,7 @@ impl State {
             pid: 0,
             unhealthy: false,
             unready: false,
+            primary_since: None,
         };
         let task = Task {
             id,
@@ -58,6 +59,7 @@ impl State {
             unconfirmed: false,
             readiness: service.spec.readiness,
             timeout: service.spec.job_timeout,
+            primary_check: service.spec.primary_check.clone(),
             keeps_files: service.spec.keeps_files(),
             inherits: None,
             force_update: match self.level >= Task::HANDOVER_LEVEL {
@@ -97,6 +99,9 @@ impl State {
             task.ports = Arc::clone(&like.ports);
             task.routes = Arc::clone(&like.routes);
             task.reservations = like.reservations;
+            if task.primary_check.is_some() && like.primary_check.is_some() {
+                task.primary_check.clone_from(&like.primary_check);
+            }
             task.force_update = like.force_update;
             task.spec_version = like.spec_version;
         }
@@ -242,6 +247,8 @@ impl State {
         for report in reports {
             let own = self.task(report.task).filter(|task| task.node == Some(node));
             let Some(task) = own else { continue };
+            let primary_since =
+                report.primary.then(|| task.status.primary_since.unwrap_or(self.revision));
             if report.state > task.status.state && report.state > TaskState::Assigned {
                 let now = self.now;
                 self.change_task(report.task, |task| {
@@ -259,6 +266,7 @@ impl State {
                         pid: report.pid,
                         unhealthy: report.unhealthy,
                         unready: report.unready,
+                        primary_since,
                     };
                 });
             } else if report.is_progress(task) {
@@ -273,6 +281,7 @@ impl State {
                         }
                     }
                     task.status.message = message;
+                    task.status.primary_since = primary_since;
                     task.status.unhealthy |= report.unhealthy;
                     task.prepared |= report.prepared;
                     task.unconfirmed = false;
@@ -353,7 +362,9 @@ impl TaskReport {
                 is_pulling || (self.prepared && !task.prepared)
             }
             _ if self.changes_readiness(task) => true,
-            [TaskState::Running, TaskState::Running] => task.unconfirmed,
+            [TaskState::Running, TaskState::Running] => {
+                task.unconfirmed || self.primary != task.status.primary_since.is_some()
+            }
             _ => false,
         }
     }

@@ -274,6 +274,7 @@ fn tries() -> impl Strategy<Value = Try> {
                 unhealthy,
                 prepared: false,
                 unready: false,
+                primary: false,
             };
             Command::Report { node: node(on), reports: vec![report] }
         }),

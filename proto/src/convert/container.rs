@@ -317,13 +317,20 @@ fn health(health: &Health) -> v1::Health {
     }
 }
 
+pub(super) fn primary_check_of(words: &[String]) -> Result<Option<HealthTest>, Invalid> {
+    let test = test_of(Field::PrimaryCmd, words)?;
+    Ok(Some(test).filter(|test| !matches!(test, HealthTest::Off | HealthTest::Image)))
+}
+
+fn test_of(field: Field, words: &[String]) -> Result<HealthTest, Invalid> {
+    let reason = "must be NONE, CMD and a command, or CMD-SHELL and one line";
+    HealthTest::from_words(words).ok_or_else(|| Invalid::new(field, words.join(" "), reason))
+}
+
 fn health_of(wire: &v1::Health) -> Result<Health, Invalid> {
     let v1::Health { test, interval, timeout, start_period, start_interval, retries } =
         wire.clone();
-    let Some(test) = HealthTest::from_words(&test) else {
-        let reason = "must be NONE, CMD and a command, or CMD-SHELL and one line";
-        return Err(Invalid::new(Field::HealthCmd, test.join(" "), reason));
-    };
+    let test = test_of(Field::HealthCmd, &test)?;
     let span = |field: Field, wire: Option<&prost_types::Duration>| {
         Ok::<Duration, Invalid>(value::span(field, wire)?.unwrap_or_default())
     };

@@ -72,6 +72,8 @@ pub(super) fn path(field: &Field) -> String {
         F::MaxErrorRatio => "spec.max_error_ratio",
         F::JobTimeout => "spec.job_timeout",
         F::MemberOf => "spec.member_of",
+        F::PrimaryCmd => "spec.primary_check",
+        F::PrimaryAlias => "spec.primary_alias",
         F::TrustedProxy => "trusted_proxies",
         F::ProxyProtocol => "proxy_protocol",
         F::Grant => "grant",

@@ -221,6 +221,7 @@ mod tests {
             unhealthy: true,
             prepared: false,
             unready: false,
+            primary: false,
         };
         let reports = Reports { number: 2, reports: vec![report] };
         let bytes = reports.to_wire();

@@ -20,6 +20,7 @@ pub fn task(state: &State, task: &Task) -> v1::Task {
     let retry = (task.start_at > state.now()).then_some(task.start_at);
     let is_delayed = retry.is_some() && task.attempt > 0 && task.node.is_none();
     let mut status = status(&task.status, seen::task_state(state, task));
+    status.primary = state.is_primary(task) == Some(true);
     if task.is_ready() {
         let conflicts = port::conflicts(&task.ports, node.map(|node| &**node).into_iter());
         status.error = conflicts.join("; ");
@@ -83,6 +84,7 @@ fn status(status: &TaskStatus, seen: TaskState) -> v1::TaskStatus {
         exit_code: status.exit_code,
         pid: status.pid,
         unready: status.unready,
+        primary: false,
     }
 }
 

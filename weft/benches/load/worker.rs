@@ -198,5 +198,6 @@ fn running(task: TaskId) -> TaskReport {
         unhealthy: false,
         prepared: false,
         unready: false,
+        primary: false,
     }
 }

@@ -266,6 +266,7 @@ mod tests {
                 ports: Vec::new(),
                 prefer_near: None,
                 one_off: None,
+                primary_alias: None,
             };
             (Key::Service(ServiceId::from_bytes(id)), Item::Service(item.into()))
         };

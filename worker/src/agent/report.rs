@@ -75,6 +75,7 @@ pub(super) fn task_report(task: TaskId, state: TaskState, message: &str) -> Task
         unhealthy: false,
         prepared: false,
         unready: false,
+        primary: false,
     }
 }
 

@@ -7,6 +7,7 @@
 mod make;
 mod outcome;
 mod owner;
+mod primary;
 mod secrets;
 mod sockets;
 mod traffic;

@@ -113,6 +113,16 @@ pub(crate) fn watch(
     )
 }
 
+/// Runs a check once. Returns `None` if it has no command, or the container is paused.
+pub(crate) async fn probe(
+    runtime: &Arc<dyn Runtime>,
+    id: &ContainerId,
+    spec: Spec,
+) -> Option<Probe> {
+    let args = command(Some(&spec))?;
+    Checks { runtime: Arc::clone(runtime), id: id.clone(), args, spec }.probe().await
+}
+
 struct Checks {
     runtime: Arc<dyn Runtime>,
     id: ContainerId,

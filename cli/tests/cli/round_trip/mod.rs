@@ -174,7 +174,7 @@ fn dockers_service_keeps_every_field() {
              container.pid_mode container.ipc_mode container.seccomp_profile \
              container.system_paths_unconfined container.cgroup schedule drain_timeout ports.host_ip \
              ports.local ports.affinity ports.proxy_protocol named_ports prefer_near routes \
-             max_error_ratio job_timeout rules readiness member_of",
+             max_error_ratio job_timeout rules readiness member_of primary_check primary_alias",
             "Docker's services have no keys for them; an update keeps their values",
         ),
     ];
@@ -185,13 +185,14 @@ fn runs() -> [v1::RunSpec; 2] {
     sample::runs().map(|spec| spec.stored())
 }
 
-fn services() -> [v1::ServiceSpec; 2] {
+fn services() -> [v1::ServiceSpec; 3] {
     sample::services().map(|spec| spec.stored())
 }
 
-fn flags([first, second]: [&'static str; 2]) -> [Vec<&'static str>; 2] {
-    let first = COMMON_FLAGS.split_whitespace().chain(first.split_whitespace());
-    [first.collect(), second.split_whitespace().collect()]
+fn flags<const N: usize>(lines: [&'static str; N]) -> [Vec<&'static str>; N] {
+    let mut all = lines.map(|line| Vec::from_iter(line.split_whitespace()));
+    all[0].splice(0..0, COMMON_FLAGS.split_whitespace());
+    all
 }
 
 fn created(flags: &[&str], command: &[&str]) -> v1::ServiceSpec {

@@ -1,6 +1,6 @@
 //! A container and a service with every field set: as specs, as flags and as a stack file.
 //!
-//! Each comes twice. The first has all fields that fit together, and the second those that exclude
+//! The first of each kind has all fields that fit together, and the others those that exclude
 //! one of them.
 
 use std::{collections::BTreeMap, time::Duration};
@@ -46,7 +46,7 @@ pub const RUN_FLAGS: [&str; 2] = [
     --volume=cache:/cache:nocopy --tmpfs=/tmp:ro",
 ];
 
-pub const SERVICE_FLAGS: [&str; 2] = [
+pub const SERVICE_FLAGS: [&str; 3] = [
     "--container-label=role=web --group=audio --stop-grace-period=30s
     --host=mail:192.0.2.25 --host=node:host-gateway
     --limit-memory=64m --limit-cpu=0.5 --limit-pids=20 --memory-swap=128m
@@ -66,7 +66,7 @@ pub const SERVICE_FLAGS: [&str; 2] = [
     --rollback-max-failure-ratio=0.5 --rollback-order=start-first --rollback-failure-action=continue",
     "--name=job --mode=replicated-job --replicas=5 --max-concurrent=2 --job-timeout=90s
     --schedule=@daily --time-zone=Europe/Berlin
-    --mount=src=cache,dst=/cache,volume-nocopy --mount=type=tmpfs,dst=/tmp,ro",
+    --mount=src=cache,dst=/cache,volume-nocopy --mount=type=tmpfs,dst=/tmp,ro", "--name=db --network=back,alias=writer --primary-cmd=leads --primary-alias=writer",
 ];
 
 pub const STACK_FILE: &str = "
@@ -160,6 +160,12 @@ services:
     deploy: {mode: replicated-job, replicas: 5}
     x-weft-time-zone: Europe/Berlin
     x-weft-schedule: '@daily'
+  db:
+    image: app:1
+    command: serve
+    networks: {back: {aliases: [writer]}}
+    x-weft-primary-alias: writer
+    x-weft-primary-cmd: leads
 networks: {back: {external: true}}
 volumes:
   data: {driver: acme, driver_opts: {o: 1}, labels: {l: 2}, x-weft-scope: node}
@@ -345,7 +351,7 @@ pub fn runs() -> [v1::RunSpec; 2] {
     [first, v1::RunSpec { container, network_mode, auto_remove: true, ..Default::default() }]
 }
 
-pub fn services() -> [v1::ServiceSpec; 2] {
+pub fn services() -> [v1::ServiceSpec; 3] {
     let [first, second] = containers().map(|spec| Some(container::spec(&spec)));
     let mode = |mode| Some(v1::ServiceMode { mode: Some(mode) });
     let [username, password, identity_token, registry_token] = ["a", "b", "c", "d"].map(Into::into);
@@ -395,6 +401,8 @@ pub fn services() -> [v1::ServiceSpec; 2] {
         job_timeout: None,
         readiness: Some(true),
         member_of: "db".into(),
+        primary_check: Vec::new(),
+        primary_alias: String::new(),
         in_project: false,
         rules: Some(v1::NetworkRules {
             accept: Some(v1::RuleList { rules: vec!["other:80".into()] }),
@@ -429,6 +437,21 @@ pub fn services() -> [v1::ServiceSpec; 2] {
             job_timeout: Some(std::time::Duration::from_secs(90).try_into().unwrap()),
             mode,
             schedule,
+            ..Default::default()
+        },
+        v1::ServiceSpec {
+            name: "db".into(),
+            container: Some(v1::ContainerSpec {
+                image: IMAGE.into(),
+                args: list(COMMAND),
+                ..Default::default()
+            }),
+            networks: vec![v1::NetworkAttachmentSpec {
+                network: "back".into(),
+                aliases: list("writer"),
+            }],
+            primary_check: vec!["CMD-SHELL".into(), "leads".into()],
+            primary_alias: "writer".into(),
             ..Default::default()
         },
     ]

@@ -59,6 +59,8 @@ pub fn service(service: &v1::Service) -> String {
     page.list("Named Ports:", &Vec::from_iter(spec.named_ports.iter().map(named_port::text)), " ");
     page.text("Prefer Near:", &spec.prefer_near);
     page.text("Member Of:", &spec.member_of);
+    page.list("Primary Check:", &spec.primary_check, " ");
+    page.text("Primary Alias:", &spec.primary_alias);
     if spec.readiness.unwrap_or(spec.in_project) {
         page.text("Readiness:", "unhealthy tasks keep running");
     }

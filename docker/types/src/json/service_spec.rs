@@ -26,6 +26,8 @@ objects! {
         "JobTimeout" job_timeout: Option<u64> [omitempty unsupported],
         "Readiness" readiness: Option<bool> [omitempty unsupported],
         "MemberOf" member_of: Option<String> [omitempty unsupported],
+        "PrimaryCheck" primary_check: Option<Vec<String>> [omitempty unsupported],
+        "PrimaryAlias" primary_alias: Option<String> [omitempty unsupported],
         "Rules" rules: Option<Rules> [omitempty unsupported],
         "EndpointSpec" endpoint: EndpointSpec,
         "UpdateConfig" update: Option<UpdateConfig> [omitempty],
@@ -104,6 +106,8 @@ impl ServiceSpec {
             job_timeout,
             readiness,
             member_of,
+            primary_check,
+            primary_alias,
             in_project,
             rules,
             // These come in a header, and are never shown.
@@ -126,6 +130,8 @@ impl ServiceSpec {
             job_timeout: job_timeout.and_then(|span| view.own(nanoseconds(Some(span)))),
             readiness: view.own(true).filter(|_| readiness.unwrap_or(*in_project)),
             member_of: view.own(member_of.clone()).filter(|name| !name.is_empty()),
+            primary_check: view.own(primary_check.clone()).filter(|words| !words.is_empty()),
+            primary_alias: view.own(primary_alias.clone()).filter(|name| !name.is_empty()),
             endpoint: EndpointSpec::new(spec, view),
             update: update.map(UpdateConfig::new),
             rollback: rollback.map(UpdateConfig::new),
@@ -150,6 +156,8 @@ impl ServiceSpec {
             job_timeout: _,
             readiness: _,
             member_of: _,
+            primary_check: _,
+            primary_alias: _,
             rules: _,
         } = self;
         if !name.is_empty() {

@@ -76,6 +76,10 @@ pub fn is_unready(task: &v1::Task) -> bool {
     is_wanted(task) && task.status.as_ref().is_some_and(|status| status.unready)
 }
 
+fn role(task: &v1::Task) -> &'static str {
+    if task.status.as_ref().is_some_and(|status| status.primary) { " (primary)" } else { "" }
+}
+
 /// Returns why a member of a database that is due to stop keeps running.
 pub fn delayed_stop(task: &v1::Task) -> Option<&v1::Stuck> {
     task.stuck.as_ref().filter(|_| runs(task))
@@ -165,7 +169,7 @@ fn row(task: &v1::Task, now: Timestamp, trunc: Trunc, resolve: Resolve) -> Row {
         Resolve::Names | Resolve::Ids => trunc.id(&task.node_id),
     };
     Row::new([
-        ("CurrentState", current.trim_end().to_owned()),
+        ("CurrentState", format!("{}{}", current.trim_end(), role(task))),
         ("DesiredState", capitalize(desired(task.desired_state()))),
         ("Error", if error.is_empty() { error } else { format!("\"{error}\"") }),
         ("ID", trunc.id(&task.id)),

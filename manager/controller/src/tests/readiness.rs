@@ -20,6 +20,7 @@ impl World {
             unhealthy: false,
             prepared: false,
             unready: !passes,
+            primary: false,
         };
         self.apply(Command::Report { node: task.node.unwrap(), reports: vec![report] });
         self.run_controllers();

@@ -66,6 +66,7 @@ fn replica_that_a_reboot_has_ended_counts_as_exited() {
         unhealthy: false,
         prepared: false,
         unready: false,
+        primary: false,
     };
     world.apply(Command::Report { node: node_id(1), reports: vec![report] });
     world.finish();

@@ -186,6 +186,7 @@ fn task_that_never_created_its_volume_pins_nothing() {
                 unhealthy: false,
                 prepared: false,
                 unready: false,
+                primary: false,
             };
             world.apply(Command::Report { node: node_id(1), reports: vec![report] });
             world.update(on(2));

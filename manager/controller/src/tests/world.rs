@@ -183,6 +183,7 @@ impl World {
             unhealthy: false,
             prepared: task.held,
             unready: false,
+            primary: false,
         };
         self.apply(Command::Report { node, reports: vec![report] });
     }

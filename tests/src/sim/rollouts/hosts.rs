@@ -227,5 +227,6 @@ fn report_of(container: &Container) -> TaskReport {
         unhealthy: container.phase == Phase::Ended(End::Unhealthy),
         prepared: container.phase == Phase::Created && container.task.held,
         unready: false,
+        primary: false,
     }
 }

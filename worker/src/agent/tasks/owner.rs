@@ -14,7 +14,7 @@ use weft_worker_runtime::{Exit, Found, Image, NetNamespace, Phase, chain, volume
 use super::{
     make,
     outcome::TaskOutcome,
-    secrets, traffic, unhealthy,
+    primary, secrets, traffic, unhealthy,
     waits::{self, RunTime},
 };
 use crate::containers::driver::{Abort, ContainerDriver, Launch, Owner, RETRY, Verdict};
@@ -71,6 +71,7 @@ pub(super) async fn run(
                 running: task_report(id, TaskState::Running, "started"),
                 is_reported: false,
                 is_unready: false,
+                is_primary: watch::channel(false).1,
                 needs_client: false,
                 stopped: None,
                 run_time: None,
@@ -107,6 +108,8 @@ struct TaskOwner<'a> {
     is_reported: bool,
     /// Whether the last report says that the readiness check fails.
     is_unready: bool,
+    /// Result of the primary check.
+    is_primary: watch::Receiver<bool>,
     /// Whether the loss of a one-off command's client is yet to be noticed.
     needs_client: bool,
     /// Result of a task that did not end by itself.
@@ -285,7 +288,13 @@ impl TaskOwner<'_> {
             _ => HealthState::Starting,
         };
         let spec = Arc::clone(&self.task.container);
-        match (self.driver.supervise(self, &spec, initial).await, self.stopped.take()) {
+        let passes = watch::Sender::new(self.task.status.primary_since.is_some());
+        self.is_primary = passes.subscribe();
+        let ended = tokio::select! {
+            never = primary::watch(self.driver, self.wanted.clone(), passes) => match never {},
+            ended = self.driver.supervise(self, &spec, initial) => ended,
+        };
+        match (ended, self.stopped.take()) {
             (Some(Ok(exit)), Some(end)) => TaskOutcome { exit_code: Some(exit.code), ..end },
             (Some(Ok(exit)), None) => self.outcome(&exit),
             (Some(Err(error)), _) => TaskOutcome::failed(chain(&error)),
@@ -312,7 +321,10 @@ impl TaskOwner<'_> {
         let has_served =
             self.is_reported || self.is(|task| task.status.state == TaskState::Running);
         let state = if has_served { TaskState::Running } else { TaskState::Starting };
-        report(self.reports, TaskReport { state, error, unready: true, ..self.running.clone() });
+        report(
+            self.reports,
+            TaskReport { state, error, unready: true, primary: false, ..self.running.clone() },
+        );
     }
 
     /// Reports the container's end, releases its networks, and reports the release.
@@ -421,6 +433,7 @@ impl Owner for TaskOwner<'_> {
         tokio::select! {
             Ok(()) = self.wanted.changed() => {}
             Some(()) = limit => {}
+            Ok(()) = self.is_primary.changed() => {}
             () = clients.left(id), if self.needs_client => self.needs_client = false,
             else => std::future::pending().await,
         }
@@ -480,7 +493,13 @@ impl Owner for TaskOwner<'_> {
             Some(Health { state: HealthState::Healthy, .. }) | None => {
                 let was_reported = std::mem::replace(&mut self.is_reported, true);
                 let was_unready = std::mem::take(&mut self.is_unready);
-                if !was_reported || was_unready || self.is(|task| task.unconfirmed) {
+                let is_primary = *self.is_primary.borrow_and_update();
+                let was_primary = std::mem::replace(&mut self.running.primary, is_primary);
+                if !was_reported
+                    || was_unready
+                    || was_primary != is_primary
+                    || self.is(|task| task.unconfirmed)
+                {
                     report(self.reports, self.running.clone());
                 }
                 return Verdict::Continue;

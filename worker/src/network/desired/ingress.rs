@@ -90,7 +90,8 @@ impl AssignmentIndex<'_> {
     /// Returns the addresses of the tasks that keep their connections but get no new ones, by VIP.
     pub(super) fn draining(&self) -> BTreeMap<IpAddr, Vec<IpAddr>> {
         let mut draining: BTreeMap<IpAddr, Vec<IpAddr>> = BTreeMap::new();
-        let tasks = self.endpoints.values();
+        // A former primary loses its connections at once.
+        let tasks = self.endpoints.values().filter(|task| task.primary.is_none());
         for task in tasks.filter(|it| it.visible == Visibility::Draining || self.is_passed_over(it))
         {
             let service = task.service.and_then(|id| self.service(id));

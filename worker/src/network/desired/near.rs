@@ -27,6 +27,8 @@ pub(super) struct Rank {
 pub(super) struct Backends {
     pub all: Vec<IpAddr>,
     best: Vec<IpAddr>,
+    /// Present if the service has a primary check; empty while no task passes it.
+    primary: Option<Vec<IpAddr>>,
     rank: Rank,
 }
 
@@ -35,7 +37,7 @@ pub(super) type AllBackends = BTreeMap<(ServiceId, NetworkId), Backends>;
 impl Backends {
     /// Returns the addresses that get new connections.
     pub fn preferred(&self) -> &[IpAddr] {
-        &self.best
+        self.primary.as_ref().unwrap_or(&self.best)
     }
 
     /// Returns the addresses of a service without a VIP. Programs find their peers by that name, so a
@@ -70,6 +72,12 @@ impl AssignmentIndex<'_> {
             let Some(service) = task.service else { continue };
             let fallback = || Backends { best: task.addresses.clone(), ..Backends::default() };
             all.entry((service, task.network)).or_insert_with(fallback);
+        }
+        for task in self.endpoints.values() {
+            let Some((service, is_primary)) = task.service.zip(task.primary) else { continue };
+            let primary =
+                all.entry((service, task.network)).or_default().primary.get_or_insert_default();
+            primary.extend(task.addresses.iter().filter(|_| is_primary));
         }
         all
     }

@@ -170,11 +170,14 @@ impl Inputs {
         let backends = self.backends.get(&(id, network));
         let all = backends.map_or(&[][..], |it| &it.all);
         let tasks = backends.map_or(&[][..], Backends::preferred);
-        let answer = match service.endpoint_mode {
-            EndpointMode::Vip => &here.vips,
-            EndpointMode::Dnsrr => backends.map_or(&[][..], Backends::named),
+        let answer = |name: &str| match &service.primary_alias {
+            Some(alias) if alias.name.eq_ignore_ascii_case(name) => {
+                if alias.is_shared && tasks.is_empty() { &[][..] } else { &here.vips }
+            }
+            None if service.endpoint_mode == EndpointMode::Vip => &here.vips,
+            Some(_) | None => backends.map_or(&[][..], Backends::named),
         };
-        let both = |name: &String| [(format!("tasks.{name}"), all), (name.clone(), answer)];
+        let both = |name: &String| [(format!("tasks.{name}"), all), (name.clone(), answer(name))];
         let ports = port_names(service, network).into_iter().map(|name| (name, &[][..]));
         let keyed =
             here.aliases.iter().flat_map(both).chain(ports).flat_map(|(name, addresses)| {
@@ -251,6 +254,7 @@ pub(super) mod tests {
             other_subnets: Vec::new(),
             has_node_name: false,
             is_fallback: false,
+            primary: None,
             hostname: String::new(),
             rules: Default::default(),
         }
@@ -304,6 +308,7 @@ pub(super) mod tests {
                     })),
                     prefer_near: None,
                     one_off: None,
+                    primary_alias: None,
                 };
                 (Key::Service(id(number)), Item::Service(Arc::new(item)))
             });
@@ -336,6 +341,7 @@ pub(super) mod tests {
             ports: Vec::new(),
             prefer_near: None,
             one_off: None,
+            primary_alias: None,
         };
         let mut assignments = Assignments::default();
         assignments.items.insert(Key::Network(NETWORK), network("shop", false));

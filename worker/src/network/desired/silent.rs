@@ -37,7 +37,9 @@ pub fn without_unreachable<'a>(
                 && task.silent
                 && unreachable.contains(&task.vtep)
             {
-                std::sync::Arc::make_mut(task).visible = Visibility::Hidden;
+                let task = std::sync::Arc::make_mut(task);
+                task.visible = Visibility::Hidden;
+                task.primary = task.primary.and(Some(false));
             }
         }
     }

@@ -76,6 +76,7 @@ fn endpoint(network: NetworkId, addresses: &[&str], mac: u8, name: &str) -> Item
             other_subnets: Vec::new(),
             has_node_name: false,
             is_fallback: false,
+            primary: None,
             hostname: String::new(),
             ports: vec![],
             rules: Default::default(),
@@ -104,6 +105,7 @@ fn assignments(config: &mut ContainerConfig) -> Assignments {
         ports: Vec::new(),
         prefer_near: None,
         one_off: None,
+        primary_alias: None,
     };
     let items = [
         (Key::Network(OUTER), network("front", &both, false)),

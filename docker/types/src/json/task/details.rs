@@ -104,8 +104,16 @@ impl Task {
             attempt: _,
             started_at: _,
         } = task.clone();
-        let v1::TaskStatus { state: _, since, message, error: _, exit_code, pid, unready: _ } =
-            status.unwrap_or_default();
+        let v1::TaskStatus {
+            state: _,
+            since,
+            message,
+            error: _,
+            exit_code,
+            pid,
+            unready: _,
+            primary: _,
+        } = status.unwrap_or_default();
         let container = ContainerSpec::new(&container.unwrap_or_default(), View::Inspect);
         Self {
             id: id.clone(),
