@@ -48,7 +48,12 @@ impl BindingService for Api {
         });
         let mut nodes: Vec<_> = having.map(|node| node.hostname.clone()).collect();
         nodes.sort();
-        Ok(Response::new(v1::LocateVolumeResponse { binding, nodes, doubt: doubt(&state, name) }))
+        Ok(Response::new(v1::LocateVolumeResponse {
+            binding,
+            nodes,
+            doubt: doubt(&state, name),
+            wait: stop_wait(&state, name, self.manager()?.core.clock.now()),
+        }))
     }
 
     async fn get(
@@ -58,7 +63,8 @@ impl BindingService for Api {
         let (state, name) = (self.manager()?.current().await?, &request.get_ref().name);
         let binding = state.binding(name).map(|binding| shown(&state, binding));
         let doubt = doubt(&state, name);
-        Ok(Response::new(v1::LocateVolumeResponse { binding, nodes: Vec::new(), doubt }))
+        let wait = stop_wait(&state, name, self.manager()?.core.clock.now());
+        Ok(Response::new(v1::LocateVolumeResponse { binding, nodes: Vec::new(), doubt, wait }))
     }
 
     async fn bind(
@@ -255,4 +261,14 @@ pub(super) fn all(state: &State) -> Vec<v1::VolumeBinding> {
         ..shown(state, binding)
     };
     state.bindings().map(|binding| &**binding).map(with_users).collect()
+}
+
+/// Returns why a task that has a volume may not be stopped for a backup.
+fn stop_wait(state: &State, name: &str, now: weft_model::Time) -> Option<v1::Stuck> {
+    let wait = volumes::candidates(state, name).find_map(|service| {
+        let mut users =
+            state.tasks_of(service.id).filter(|task| volumes::mounts(state, service, task, name));
+        users.find_map(|task| weft_manager_controller::members::check_stop(state, task, now).err())
+    })?;
+    Some(v1::Stuck { reason: wait.obstacle.reason, hint: wait.obstacle.hint, ..Default::default() })
 }
