@@ -63,6 +63,19 @@ impl List {
     }
 }
 
+/// Returns the service of this name, and the others that are members of its database.
+fn members<'a>(
+    services: &'a [v1::Service],
+    name: &'a str,
+) -> impl Iterator<Item = &'a v1::ServiceSpec> {
+    let specs = services.iter().flat_map(|service| &service.spec);
+    let own = specs.clone().find(|spec| spec.name == name && !spec.member_of.is_empty());
+    specs.filter(move |spec| {
+        spec.name == name
+            || own.is_some_and(|own| own.member_of.eq_ignore_ascii_case(&spec.member_of))
+    })
+}
+
 /// Returns an accept rule as the file of `stack` spells it.
 fn in_file(stack: &str, services: &[v1::Service], rule: &str) -> String {
     let (name, ports) = rule.split_at(rule.find(':').unwrap_or(rule.len()));
@@ -99,7 +112,7 @@ pub fn learn(
         *list = list.iter().map(|rule| in_file(stack, services, rule)).collect();
     }
     for flow in flows.iter().filter(|it| it.verdict() != FlowVerdict::Denied) {
-        learned.add_flow(stack, flow);
+        learned.add_flow(stack, services, flow);
     }
     for (key, _) in learned
         .services
@@ -166,21 +179,53 @@ impl Learned {
         Some(())
     }
 
-    fn add_flow(&mut self, stack: &str, flow: &Flow) {
+    /// Lets the members of a database reach each other on all ports, because a failover uses ports
+    /// and pairs of members that no recording has seen. Returns whether the flow is between members.
+    fn add_members(&mut self, stack: &str, services: &[v1::Service], flow: &Flow) -> bool {
+        let members = Vec::from_iter(members(services, &flow.source));
+        if members.iter().all(|spec| spec.name != flow.destination) {
+            return false;
+        }
+        let keys = Vec::from_iter(members.iter().filter_map(|spec| key(stack, &spec.name, stack)));
+        for member in &keys {
+            let Some(Lists { accept, .. }) = self.services.get_mut(*member) else { continue };
+            accept.add(flow, keys.iter().map(|peer| (*peer).to_owned()));
+            let has = |rule: &str| {
+                accept.present.iter().flatten().chain(&accept.added).any(|known| known == rule)
+            };
+            if !has("*") && !keys.iter().all(|peer| has(peer)) {
+                self.blind_spots.insert(format!(
+                    "{member} accepts its peers only on some ports; a failover may need others"
+                ));
+            }
+        }
+        true
+    }
+
+    fn add_flow(&mut self, stack: &str, services: &[v1::Service], flow: &Flow) {
         let (to, port, source) =
             (&flow.destination, port(flow), key(stack, &flow.source, &flow.source_stack));
         if flow.kind() == FlowKind::Member {
+            if self.add_members(stack, services, flow) {
+                return;
+            }
             let client = match source {
                 // The stack has dropped that service.
                 Some(key) if !self.services.contains_key(key) => return,
                 Some(key) => key.to_owned(),
                 None => format!("/{}", flow.source),
             };
-            if let Some(lists) =
-                key(stack, to, &flow.destination_stack).and_then(|it| self.services.get_mut(it))
+            // After a failover, the client needs another member.
+            let servers = Vec::from_iter(
+                members(services, to)
+                    .filter_map(|spec| key(stack, &spec.name, &flow.destination_stack)),
+            );
+            for (_, lists) in
+                self.services.iter_mut().filter(|(key, _)| servers.contains(&key.as_str()))
             {
                 lists.accept.add(flow, [format!("{client}:{}", port.trim_end_matches("/tcp"))]);
-            } else if *to == flow.address {
+            }
+            if *to == flow.address {
                 self.blind_spots.insert(format!("{client} sends to {to}, which is no member's address; a service with accept rules does not get that"));
             }
             return;
@@ -214,6 +259,35 @@ impl Learned {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_members_of_one_database_get_rules_without_ports() {
+        let services =
+            [("pg", ""), ("e1", "etcd"), ("e2", "etcd"), ("e3", "etcd")].map(|(key, database)| {
+                let spec = v1::ServiceSpec {
+                    name: format!("db_{key}"),
+                    member_of: database.into(),
+                    container: Some(Default::default()),
+                    ..Default::default()
+                };
+                v1::Service { spec: Some(spec), ..Default::default() }
+            });
+        let flows = [("pg", "pg"), ("e1", "e2"), ("pg", "e3")].map(|(from, to)| Flow {
+            source: format!("db_{from}"),
+            source_stack: "db".into(),
+            destination: format!("db_{to}"),
+            destination_stack: "db".into(),
+            kind: FlowKind::Member.into(),
+            protocol: "tcp".into(),
+            port: 2379,
+            ..Flow::default()
+        });
+        let learned = learn("db", &services, &[], &flows);
+        let accepted = |key: &str| Vec::from_iter(&learned.services[key].accept.added);
+        assert_eq!(accepted("pg"), ["pg"]);
+        assert_eq!(accepted("e3"), ["e1", "e2", "e3", "pg:2379"]);
+        assert_eq!(accepted("e1"), accepted("e3"));
+    }
 
     #[test]
     fn learning_widens_nothing() {
