@@ -64,6 +64,9 @@ pub fn prepare(state: &State, service: &Service, default: Option<NodeId>) -> Opt
         Some(known) if is_active && !known.is_active && known.paths.is_empty() => {
             first(state, service, default).unwrap_or(HostBinding { is_active, ..known.clone() })
         }
+        Some(known) if is_active && has_left(state, service, known) => {
+            first(state, service, default)?
+        }
         Some(known) => HostBinding { is_active, ..known.clone() },
         None if is_active => first(state, service, default)?,
         None if service.spec.labels.contains_key(stack::NEAR_HOST)
@@ -74,6 +77,16 @@ pub fn prepare(state: &State, service: &Service, default: Option<NodeId>) -> Opt
         None => return None,
     };
     change(state, service, binding)
+}
+
+/// Returns whether a service has moved with its volumes, and has used the paths of its new node,
+/// while it was no part of a project. It could not start on the former one.
+fn has_left(state: &State, service: &Service, binding: &HostBinding) -> bool {
+    let Home::Node { node, .. } = volumes::home(state, service, Slot::Replica(1)) else {
+        return false;
+    };
+    state.bound_host(binding).is_none_or(|host| host.id != node)
+        && used_nodes(state, service) == [node].into()
 }
 
 /// Returns the command that records the node which a task of the service is about to get.

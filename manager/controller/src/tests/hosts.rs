@@ -71,3 +71,20 @@ fn sockets_shared_paths_and_stacks_are_not_bound() {
         assert_eq!(world.running_on(2), 1, "{source}");
     }
 }
+
+#[test]
+fn service_that_has_moved_outside_of_its_project_restarts_where_it_is() {
+    let mut world = World::running(2, 1, |spec| {
+        mounting("/srv/db")(spec);
+        super::volumes::with_data(spec);
+    });
+    world.update(|spec| spec.in_project = false);
+    drain(&mut world);
+    world.fewest_serving();
+    world.update(|spec| {
+        spec.in_project = true;
+        spec.force_update += 1;
+    });
+    world.finish();
+    assert_eq!(world.outline(), "1:new@n2");
+}

@@ -44,7 +44,7 @@ impl World {
     }
 
     /// Lets a minute pass in which copies succeed, and returns the fewest tasks that served.
-    fn fewest_serving(&mut self) -> usize {
+    pub(super) fn fewest_serving(&mut self) -> usize {
         let mut fewest = usize::MAX;
         for _ in 0..60 {
             self.run_controllers();
