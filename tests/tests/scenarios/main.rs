@@ -49,6 +49,7 @@ mod leave;
 mod like_docker;
 mod macvlan;
 mod managers;
+mod members;
 mod metrics;
 mod mount_points;
 mod mtu;

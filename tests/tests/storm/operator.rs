@@ -16,6 +16,7 @@ mod guards;
 mod intent;
 mod keys;
 mod maintenance;
+mod members;
 mod paths;
 mod play;
 mod records;
@@ -65,6 +66,8 @@ enum Verdict {
     UntoldFault,
     UntoldLoss,
     NeedlessMove,
+    /// A command has stopped too many members of a database.
+    LostQuorum,
     /// A daemon, the command line or the lab has panicked.
     Panic,
 }
@@ -82,7 +85,7 @@ impl fmt::Display for Failure {
 }
 
 /// Weft does not keep the rules behind these verdicts yet, so only a survey looks for them.
-const NOT_ENFORCED: [Verdict; 2] = [Verdict::UntoldLoss, Verdict::NeedlessMove];
+const NOT_ENFORCED: [Verdict; 1] = [Verdict::UntoldLoss];
 
 /// The settings and results that the scripts of one test share.
 #[derive(Clone, Default)]

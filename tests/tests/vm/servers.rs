@@ -98,6 +98,53 @@ fn two_commands_end_in_https() {
 
 #[test]
 #[ignore = "soak: emulates machines"]
+fn cluster_reboot_leaves_a_database_its_quorum_and_its_nodes() {
+    const FILE: &str = r#"
+services:
+  db:
+    build: .
+    entrypoint: [sh, -c]
+    command:
+      - |
+        echo "$$(date +%s) up" >>/data/log; hostname -i >>/data/addresses; sync
+        trap 'echo "$$(date +%s) down" >>/data/log; exit' TERM
+        sleep 99999 & wait
+    stop_signal: SIGTERM
+    healthcheck: {disable: true}
+    volumes: ["data:/data"]
+    deploy: {replicas: 3}
+volumes: {data: {name: "data{{.Task.Slot}}"}}
+"#;
+    let outside = weft_tests::Lab::new("reboots", 0);
+    let laptop = outside.servers();
+    let _ca = laptop.prepare_shop(&outside, &ADDRESSES);
+    let lab = machines(&outside, &laptop);
+    laptop.sh("weft cluster up root@n1 root@n2 me@n3; mkdir db; echo FROM docker.io/library/nginx:alpine >db/Dockerfile").ok();
+    fs::write(laptop.home.join("db/db.yml"), FILE).unwrap();
+    laptop.sh("cd db; weft stack deploy --build -c db.yml s").ok();
+    let places = || laptop.sh("weft volume ls --cluster --format '{{.Name}} {{.Node}}'").ok();
+    let boot_ids = || NODES.map(|name| lab.sh(name, "cat /proc/sys/kernel/random/boot_id").ok());
+    let places_before = places();
+    let boots_before = boot_ids();
+
+    laptop.sh("weft cluster reboot").prints(&["Rebooted 3 of 3 nodes."]);
+    assert!(boot_ids().iter().all(|id| !boots_before.contains(id)));
+    assert_eq!(places(), places_before);
+    assert_eq!(laptop.sh("weft volume moves -q").ok(), "");
+    let of_all = |command: &str, filter: &str| {
+        laptop
+            .sh(&format!("for slot in 1 2 3; do weft exec s_db.$slot {command}; done | {filter}"))
+            .ok()
+    };
+    assert_eq!(
+        of_all("cat /data/log", "sort -n | cut -d' ' -f2 | xargs"),
+        "up up up down up down up down up"
+    );
+    assert_eq!(of_all("cat /data/addresses", "sort -u | wc -l"), "3");
+}
+
+#[test]
+#[ignore = "soak: emulates machines"]
 fn tutorial_and_restarts_under_load_work_on_a_distribution() {
     let outside = weft_tests::Lab::new("distribution", 0);
     let laptop = outside.servers();

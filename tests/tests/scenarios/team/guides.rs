@@ -92,6 +92,7 @@ fn ci_releases_servers_reboot_and_a_death_is_one_alert() {
     follow(&laptop, PAGE, "## Reboot all servers");
     laptop.sh("touch done; weft exec db ls /d/row").ok();
     assert!(visitor.wait().unwrap().success());
+    laptop.sh("weft volume moves -q").is("").unwrap();
     laptop.sh("sort -u visits").is("served").unwrap();
     laptop.sh("weft service ps -f desired-state=running --format {{.Node}} shop_web | sort -u | wc -l").is("3").unwrap();
 

@@ -53,6 +53,7 @@ impl World {
                 self.type_in(number(host), Typist::Pipeline, args)?
             }
             ["laptop", "weft", ref args @ ..] => self.maintain(args)?,
+            ["quorum", "weft", ref args @ ..] => self.judge_quorum(args)?,
             ["edit", verb, part, ref args @ ..] => {
                 self.typed.iter_mut().for_each(|typed| typed.is_alone = false);
                 self.stack.edit(verb, part, args);
@@ -120,6 +121,7 @@ impl World {
                 volume @ ("data" | "files") => self.witness.accounts[volume].node.clone(),
                 part @ ("db" | "web" | "job") => self.stack.service(part),
                 "store" => self.stack.store(),
+                "trio" => self.trio(),
                 "image" => IMAGE.to_owned(),
                 "plugin" => self.plugin(),
                 "invitation" => self.invitation(self.manager()?, "worker")?,

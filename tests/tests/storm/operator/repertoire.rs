@@ -8,6 +8,7 @@
 //! | `weft ARGS &` | the same, during the next step |
 //! | `ci weft ARGS` | a command with the key of CI: see [`super::keys`] |
 //! | `laptop weft ARGS` | a command that logs in to the hosts: see [`super::maintenance`] |
+//! | `quorum weft ARGS` | a command that must leave a database its quorum: see [`super::members`] |
 //! | `edit ...` | a change of the stack file: see [`super::stack`] |
 //! | `settle` | ends all faults, and waits until the cluster serves |
 //! | any other | see [`super::faults`] |
@@ -154,6 +155,16 @@ const SERVICES: Lines = &[
     (1, "weft service update $wait --force --pause-after 1 $service"),
     (1, "weft service run --entrypoint true $service"),
     (1, "weft service rebalance $wait $service"),
+    (
+        3,
+        "settle; weft service create @trio; {wait 1|power-cut $a; until-down|power-cut $a; until-down}; \
+         quorum weft {service update $wait --force trio|node drain $b|volume move trio{1|2|3} $b|\
+         service scale $wait trio=2|volume backup --stop -o trio.tar trio{1|2|3}}; \
+         settle; weft node update --availability active $b; \
+         quorum weft service rebalance --volumes $wait trio; \
+         weft service rm trio; weft volume forget --force trio1 trio2 trio3",
+    ),
+    (1, "edit add job; $deploy; weft service update $wait --job-timeout {1ms|1m} @job"),
     (1, "edit add job; $deploy; weft service run $wait @job"),
     (
         1,

@@ -226,7 +226,7 @@ impl World {
         self.processes("httpd\0")
     }
 
-    fn processes(&self, first_words: &str) -> Vec<i32> {
+    pub fn processes(&self, first_words: &str) -> Vec<i32> {
         let matches = |pid: &i32| {
             fs::read_to_string(format!("/proc/{pid}/cmdline"))
                 .is_ok_and(|line| line.starts_with(first_words))
