@@ -51,11 +51,11 @@ fn hand_over(draft: &mut Draft, rollout: &Rollout<'_>, phases: &Phases<'_>) {
         room(rollout, phases, |_, phase| matches!(phase, Phase::Changing | Phase::Watched(_)));
     for (_, phase) in phases {
         match *phase {
-            Phase::Yielding(old) if room > 0 || !serves(draft.state(), old) => {
-                if members::may_stop(draft, old) {
-                    room = room.saturating_sub(1);
-                    slots::stop(draft, old);
-                }
+            Phase::Yielding(old)
+                if (room > 0 || !serves(draft.state(), old)) && members::may_stop(draft, old) =>
+            {
+                room = room.saturating_sub(1);
+                slots::stop(draft, old);
             }
             Phase::Overlapping(old, until) if until <= draft.now() => slots::stop(draft, old),
             Phase::Overlapping(_, until) | Phase::Watched(until) => draft.wake(until),
@@ -91,7 +91,8 @@ fn begin(
     let next_batch = rollout.last_start().map(|start| start + rollout.config.delay);
     for (turn, (_, old, start)) in due.into_iter().enumerate() {
         // Members that do not serve may all need the new spec to find each other.
-        if turn >= room && !(service.spec.has_members() && !old.is_ready()) {
+        let is_urgent = service.spec.has_members() && !old.is_ready();
+        if turn >= room && !is_urgent {
             continue;
         }
         let order = rollout.order(old.slot);
