@@ -19,6 +19,7 @@ use weft_proto::v1;
 use super::{
     Context,
     reach::{Side, of_own, reach, running_task},
+    stand_in::refuse_as_id,
     style,
 };
 use crate::{
@@ -102,6 +103,7 @@ pub async fn stop(client: &Client, args: &StopArgs, context: &mut Context<'_>) -
                 Side::Node => client.containers().stop(request.clone()).await,
                 Side::Cluster => client.task_containers().stop(request.clone()).await,
             };
+            refuse_as_id(client, "stop", name).await?;
             let result = reach(client, name, stop).await;
             result.map_err(|status| client.refused(&what("stop", name), &status))?;
             Ok(name.to_owned())
@@ -119,6 +121,7 @@ pub async fn kill(client: &Client, args: &KillArgs, context: &mut Context<'_>) -
                 Side::Node => client.containers().kill(request.clone()).await,
                 Side::Cluster => client.task_containers().kill(request.clone()).await,
             };
+            refuse_as_id(client, "kill", name).await?;
             let result = reach(client, name, kill).await;
             result.map_err(|status| client.refused(&what("kill", name), &status))?;
             Ok(name.to_owned())
@@ -129,6 +132,7 @@ pub async fn kill(client: &Client, args: &KillArgs, context: &mut Context<'_>) -
 pub async fn restart<'a>(client: &Client, args: &'a StopArgs, context: &mut Context<'_>) -> Result {
     let grace = grace(args);
     let restart = |name: &'a str| async move {
+        refuse_as_id(client, "restart", name).await?;
         let container = name.to_owned();
         let request = v1::RestartContainerRequest { container, grace, request_id: request_id() };
         let answer = retry!(client, containers.restart(request)).await;
@@ -140,6 +144,7 @@ pub async fn restart<'a>(client: &Client, args: &'a StopArgs, context: &mut Cont
 
 pub async fn rm<'a>(client: &Client, args: &'a RmArgs, context: &mut Context<'_>) -> Result {
     let remove = |name: &'a str| async move {
+        refuse_as_id(client, "rm", name).await?;
         // Without an answer they stay, for `weft volume prune`.
         let anonymous = match args.volumes {
             true => volumes::anonymous_of(client, name).await.unwrap_or_default(),

@@ -103,7 +103,7 @@ async fn service_hint(client: &Client, name: &str, status: &Status) -> Option<St
         return None;
     }
     let task = super::stand_in::task(client, name).await?;
-    Some(format!("{name} is a service; did you mean its task {}?", task.name))
+    Some(super::stand_in::hint(name, &task))
 }
 
 /// Returns the error of a worker for a task on another node.

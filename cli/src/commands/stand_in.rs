@@ -3,9 +3,12 @@
 use std::time::Duration;
 
 use tonic::Code;
-use weft_client::Client;
-use weft_docker_types::json::{self as docker, task::runs};
-use weft_proto::v1;
+use weft_client::{Client, Error};
+use weft_docker_types::{
+    json::{self as docker, task::runs},
+    text::escape::what,
+};
+use weft_proto::{convert::status::hinted, v1};
 
 /// Timeout for the managers; without them, the name is taken for that of a container.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -28,6 +31,22 @@ pub(super) async fn container(client: &Client, name: String) -> String {
         }
     };
     if may_be_service { task(client, &name).await.map_or(name, |task| task.id) } else { name }
+}
+
+/// Refuses the name of a service, such as `db`, that would pass for the start of a container's ID.
+pub(super) async fn refuse_as_id(client: &Client, command: &str, name: &str) -> Result<(), Error> {
+    let may_be_id =
+        name.len() < docker::SHORT_ID && name.bytes().all(|byte| byte.is_ascii_hexdigit());
+    if !may_be_id || container(client, name.to_owned()).await == name {
+        return Ok(());
+    }
+    let hint = task(client, name).await.map(|task| hint(name, &task));
+    let status = hinted(Code::NotFound, format!("no such container: {name}"), hint.as_deref());
+    Err(client.refused(&what(command, name), &status))
+}
+
+pub(super) fn hint(service: &str, task: &v1::Task) -> String {
+    format!("{service} is a service; did you mean its task {}?", task.name)
 }
 
 /// Returns the first running task of the service with exactly this name, or else its last one that

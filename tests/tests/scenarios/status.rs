@@ -41,6 +41,9 @@ fn failing_update_and_lost_node_are_shown() {
     assert_eq!(sh(&who).ok(), "container");
     sh(&format!("{create} --name {name} -e WHO=service $IMAGE sleep 1000")).ok();
     assert_eq!(sh(&who).ok(), "service");
+    for command in ["stop", "kill", "restart", "rm -f"] {
+        sh(&format!("weft {command} {name}")).refused(1, &["is a service"]);
+    }
     sh(&format!("weft service rm {name} && weft rm -f {other}")).ok();
 
     sh("weft service update --update-order start-first --args 'no-such-program' db")
