@@ -17,6 +17,7 @@ mod bind;
 pub mod choose;
 pub mod clearance;
 mod constraints;
+pub mod crowding;
 mod draft;
 mod fill;
 mod filter;

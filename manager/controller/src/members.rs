@@ -5,7 +5,6 @@
 
 pub mod absence;
 pub(crate) mod addresses;
-pub mod crowding;
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -16,10 +15,13 @@ use weft_model::{
 
 use crate::{
     draft::Draft,
-    hold, moves, rollout, scale,
+    hold, rollout, scale,
     slots::{self, fills, is_current, is_ending, is_in_touch, matches_spec, node_of, serves},
-    volumes::Obstacle,
+    volumes::{self, Obstacle},
 };
+
+/// Maximum number of missing members that a message names.
+const NAMED_MAX: usize = 3;
 
 /// Reason why a member keeps running.
 #[derive(Clone, Debug)]
@@ -29,11 +31,11 @@ pub struct Wait {
     pub until: Option<Time>,
 }
 
-struct Member<'a> {
-    service: &'a Service,
-    slot: Slot,
+pub(crate) struct Member<'a> {
+    pub service: &'a Service,
+    pub slot: Slot,
     /// Newest first.
-    tasks: Vec<Arc<Task>>,
+    pub tasks: Vec<Arc<Task>>,
 }
 
 /// The way in which a member is missing. The text follows its name.
@@ -51,7 +53,10 @@ enum Absence {
 /// If it serves, and as many other members are missing as its service updates at once.
 pub fn check_stop(state: &State, task: &Task, now: Time) -> Result<(), Wait> {
     let service = state.service(task.service).filter(|service| service.spec.has_members());
-    let Some(service) = service.filter(|_| task.is_ready()) else { return Ok(()) };
+    let Some(service) = service.filter(|service| task.is_ready() && budget(service) < usize::MAX)
+    else {
+        return Ok(());
+    };
     let mut missing = Vec::new();
     for member in all(state, service).iter().filter(|member| !member.has(task)) {
         missing.extend(member.absence(state, task, now).map(|absence| (member.name(), absence)));
@@ -85,9 +90,6 @@ pub fn check_stop(state: &State, task: &Task, now: Time) -> Result<(), Wait> {
     };
     Err(Wait { obstacle: Obstacle { reason, hint }, until: times.into_iter().min() })
 }
-
-/// Maximum number of missing members that a message names.
-const NAMED_MAX: usize = 3;
 
 /// Returns the number of members that may be missing after a voluntary stop.
 fn budget(service: &Service) -> usize {
@@ -146,14 +148,11 @@ pub fn notices(state: &State, service: &Service) -> Vec<String> {
         rollout::leaving(state, service).filter(|task| !state.has_spec(task, &service.spec));
     let wait = outdated
         .chain(surplus())
-        .filter(|task| fills(state, task))
-        .filter_map(|task| check_stop(state, task, state.now()).err())
-        .find(|wait| !wait.obstacle.hint.is_empty());
+        .find(|task| serves(state, task))
+        .and_then(|task| check_stop(state, task, state.now()).err())
+        .filter(|wait| !wait.obstacle.hint.is_empty());
     let mut notices = Vec::from_iter(
         wait.map(|Wait { obstacle, .. }| format!("{}; {}", obstacle.reason, obstacle.hint)),
-    );
-    notices.extend(
-        crowding::problem(state, service).map(|found| format!("{}; {}", found.reason, found.hint)),
     );
     let before = service.previous.as_ref().and_then(|previous| previous.mode.replicas());
     if let Some((before, after)) = before.zip(service.spec.mode.replicas())
@@ -168,7 +167,7 @@ pub fn notices(state: &State, service: &Service) -> Vec<String> {
 }
 
 /// Returns the members of the database of a service.
-fn all<'a>(state: &'a State, service: &'a Service) -> Vec<Member<'a>> {
+pub(crate) fn all<'a>(state: &'a State, service: &'a Service) -> Vec<Member<'a>> {
     let mut members = Vec::new();
     for part in state.with_fellows(service) {
         let mut slots = slots::of(state, part);
@@ -219,7 +218,11 @@ impl Member<'_> {
                 node.description.hostname
             )));
         }
-        if moves::is_stopping(state, task) {
+        let stopping = state.moves().filter(|found| found.stage.excludes_tasks());
+        if stopping
+            .flat_map(|found| found.spec.volumes.keys())
+            .any(|name| volumes::mounts(state, self.service, task, name))
+        {
             return Some(Absence::Passing("moves to another node"));
         }
         let config = self.service.update_config();

@@ -124,14 +124,6 @@ pub fn waits_for(state: &State, found: &VolumeMove) -> Option<String> {
     })
 }
 
-/// Returns whether a move has been allowed to stop a task.
-pub(crate) fn is_stopping(state: &State, task: &Task) -> bool {
-    state.moves().filter(|found| found.stage.excludes_tasks()).any(|found| {
-        group::holders(state, found.spec.source, &found.spec.volumes)
-            .any(|holder| holder.id == task.id)
-    })
-}
-
 /// Deletes old moves, and those whose next step is up to a removed node.
 fn trim(draft: &mut Draft, mut decided: Vec<Arc<VolumeMove>>) {
     decided.sort_by_key(|it| Reverse(it.meta.updated));

@@ -1,9 +1,12 @@
 //! Keeps one task in each slot that a service should have. Tasks that still serve are left to
 //! [`replace`](super::replace).
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
-use weft_model::{Command, Desired, NodeId, Service, State, Task, TaskState};
+use weft_model::{Command, Desired, NodeId, Service, State, Task, TaskState, object::Slot};
 
 use crate::ids::IdSource;
 use crate::{
@@ -21,7 +24,8 @@ pub(crate) fn run(draft: &mut Draft, ids: &mut dyn IdSource) {
     for service in draft.services() {
         retain(draft, &service);
         review(draft, &service);
-        let wanted = scale::run(draft, &service);
+        let wanted = scale::wanted(draft.state(), &service);
+        remove_surplus(draft, &service, &wanted);
         if service.stopped {
             stop::run(draft, &service);
             runs::advance(draft, &service, &wanted);
@@ -42,6 +46,28 @@ pub(crate) fn run(draft: &mut Draft, ids: &mut dyn IdSource) {
         for slot in wanted {
             let tasks = slots.remove(&slot).unwrap_or_default();
             fill(draft, &service, slot, &tasks, takes_over, ids);
+        }
+    }
+}
+
+/// Removes the tasks of the slots that are no longer needed.
+fn remove_surplus(draft: &mut Draft, service: &Service, wanted: &BTreeSet<Slot>) {
+    let state = draft.state().clone();
+    // Only the wanted slots count as members, so one answer holds for all others.
+    let mut may_stop = None;
+    for task in state.tasks_of(service.id).filter(|task| task.desired != Desired::Remove) {
+        let is_unwanted = match task.slot {
+            slot if wanted.contains(&slot) => false,
+            Slot::Replica(_) => true,
+            // A node that takes no new task keeps the one that it has, and its history.
+            Slot::Node(node) => state.node(node).is_none() || task.node.is_none(),
+        };
+        // Scaling to 0 is an order to stop.
+        let is_guarded = !wanted.is_empty() && task.is_ready() && !is_away(&state, task);
+        if is_unwanted
+            && (!is_guarded || *may_stop.get_or_insert_with(|| members::may_stop(draft, task)))
+        {
+            draft.decide(Command::Stop { task: task.id, desired: Desired::Remove });
         }
     }
 }

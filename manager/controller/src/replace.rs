@@ -14,6 +14,7 @@ use crate::{
     hold, members,
     restart::Start,
     rollout::{self, Phase, Rollout},
+    scale,
     slots::{self, must_move, serves},
     update,
     volumes::{self, Home},
@@ -77,6 +78,11 @@ fn begin(
         _ => None,
     });
     let mut due: Vec<_> = due.collect();
+    // A member that waits to be scaled away needs no successor.
+    if service.spec.has_members() {
+        let wanted = scale::wanted(draft.state(), service);
+        due.retain(|(_, old, _)| wanted.contains(&old.slot));
+    }
     due.sort_by_key(|(is_given_up, old, start)| {
         // With the primary last, an update costs one failover.
         let is_primary = draft.state().is_primary(old);
@@ -100,8 +106,6 @@ fn begin(
             at if at > draft.now() => draft.wake(at),
             // The slots before it may have used up the canaries.
             _ if slots::may_stay(draft.state(), service, old) => {}
-            // The slot is about to be removed.
-            _ if draft.delayed_stops.contains_key(&old.id) => {}
             _ if order == UpdateOrder::StopFirst && !members::may_stop(draft, old) => {}
             _ => succeed(draft, service, old, order, start, ids),
         }

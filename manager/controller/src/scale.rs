@@ -1,4 +1,4 @@
-//! Chooses the slots of a service, and removes the tasks of all others.
+//! Chooses the slots of a service.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -6,40 +6,19 @@ use std::{
 };
 
 use weft_model::{
-    Command, Desired, Node, NodeId, Service, State, Task,
+    Desired, Node, NodeId, Service, State, Task,
     compatibility::Former,
     object::{NodeState, Slot},
     spec::Availability,
 };
 
 use crate::{
-    draft::Draft,
     filter::runs_image,
-    members,
     slots::{self, Slots, best, fills, is_suitable, must_move, node_of, serves},
     spread::Spread,
 };
 
-/// Removes the slots that are no longer needed, and returns those that should have a task.
-pub(crate) fn run(draft: &mut Draft, service: &Service) -> BTreeSet<Slot> {
-    let state = draft.state().clone();
-    let wanted = wanted(&state, service);
-    for task in state.tasks_of(service.id).filter(|task| task.desired != Desired::Remove) {
-        let is_unwanted = match task.slot {
-            slot if wanted.contains(&slot) => false,
-            Slot::Replica(_) => true,
-            // A node that takes no new task keeps the one that it has, and its history.
-            Slot::Node(node) => state.node(node).is_none() || task.node.is_none(),
-        };
-        // Scaling to 0 is an order to stop, and a member on a node that is down is missing already.
-        let is_guarded = !wanted.is_empty() && fills(&state, task);
-        if is_unwanted && (!is_guarded || members::may_stop(draft, task)) {
-            draft.decide(Command::Stop { task: task.id, desired: Desired::Remove });
-        }
-    }
-    wanted
-}
-
+/// Returns the slots that should have a task.
 pub(crate) fn wanted(state: &State, service: &Service) -> BTreeSet<Slot> {
     let Some(replicas) = service.spec.mode.replicas() else {
         let nodes = state.nodes().filter(|node| takes_global_task(state, service, node));

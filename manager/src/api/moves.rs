@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use tonic::{Code, Request, Response, Status};
 use weft_manager_controller::{
-    forecast,
+    crowding, forecast,
     ids::IdSource,
-    members::{self, absence, crowding},
+    members::{self, absence},
     moves::{self, Group, Obstacle},
     volumes::{self, Home, node_name},
 };

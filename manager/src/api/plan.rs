@@ -29,6 +29,7 @@ pub(super) fn of(
     notices.extend(weft_model::access::unmatched_rules(&next, &after.spec));
     notices.extend(after.spec.new_limits(Some(&before.spec)));
     notices.extend(weft_manager_controller::members::notices(&next, &after));
+    notices.extend(weft_manager_controller::crowding::notice(&next, &after));
     Ok(v1::PlanUpdateResponse {
         notices,
         changes: changes(state, &before.spec, &after.spec),

@@ -1,7 +1,7 @@
 //! `ProblemService`, and the one list of problems that alerts and metrics read too.
 
 use tonic::{Request, Response};
-use weft_manager_controller::{members::crowding, volumes::forks};
+use weft_manager_controller::{crowding, volumes::forks};
 use weft_manager_health::{self as health, Problem, Severity, Subject, node::Standing};
 use weft_model::{State, Time, spec::Role};
 use weft_proto::v1::{self, problem_service_server::ProblemService};

@@ -2,8 +2,8 @@
 
 use tonic::{Code, Status};
 use weft_manager_controller::{
+    crowding,
     ids::{IdSource, SeededIds},
-    members::crowding,
     rebalance::{self, Plan},
     runs,
     volumes::node_name,
@@ -84,8 +84,7 @@ pub(super) async fn rebalance(
     };
     let state = manager.view();
     let service = resolve::service(&state, &request.service)?;
-    let crowded = crowding::problem(&state, &service).filter(|_| !request.volumes);
-    manager.warn(Vec::from_iter(crowded.map(|found| format!("{}; {}", found.reason, found.hint))));
+    manager.warn(Vec::from_iter(crowding::notice(&state, &service).filter(|_| !request.volumes)));
     let repeated = || describe(&state, &Plan { moves: service.rebalance.clone(), bound: 0 });
     let answer = answer.unwrap_or_else(repeated);
     Ok(v1::RebalanceServiceResponse { service: Some(to_wire(&state, &service)), ..answer })

@@ -326,6 +326,7 @@ pub(super) fn changed(
     notices.extend(weft_manager_controller::plain::notice(state, &service));
     notices.extend(weft_manager_controller::affinity::notices(state, &service));
     notices.extend(weft_manager_controller::members::notices(state, &service));
+    notices.extend(weft_manager_controller::crowding::notice(state, &service));
     notices.extend(route_certificates::notices(state, &service, state.now()));
     Ok(v1::Service { notices, ..to_wire(state, &service) })
 }

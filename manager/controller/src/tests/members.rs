@@ -5,7 +5,7 @@ use weft_model::{
 };
 
 use super::{volumes::volume, *};
-use crate::{ids::IdSource as _, members::crowding};
+use crate::{crowding, ids::IdSource as _};
 
 fn by_slot(spec: &mut ServiceSpec) {
     spec.container.mounts = vec![volume("data{{.Task.Slot}}")];

@@ -137,7 +137,8 @@ fn scaling_down_removes_a_task_that_does_not_serve_unless_slots_have_their_own_d
         (silent, "data", "2:new@n2 3:new@n3"),
         (drained, "data", "2:new@n2 3:new@n3"),
         (silent, "data-{{.Service.Name}}", "2:new@n2 3:new@n3"),
-        (silent, "data{{.Task.Slot}}", "1:new@n1 2:new@n2"),
+        (silent, "data{{.Task.Slot}}", "1:new@n1 2:new@n2 3:new@n3"),
+        (drained, "data{{.Task.Slot}}", "1:new@n1 2:new@n2"),
     ] {
         let mut world = World::running(3, 3, |spec| spec.container.mounts.push(volume(name)));
         harm(&mut world);

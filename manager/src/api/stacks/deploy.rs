@@ -92,6 +92,9 @@ impl Draft {
                     change
                         .notices
                         .extend(weft_manager_controller::members::notices(&self.state, service));
+                    change
+                        .notices
+                        .extend(weft_manager_controller::crowding::notice(&self.state, service));
                 }
                 change
                     .notices

@@ -7,10 +7,10 @@ use std::{
 
 use weft_model::{NodeId, Service, State, Task};
 
-use super::all;
 use crate::{
     filter,
     ids::IdSource,
+    members,
     moves::{self, Group},
     volumes::{self, Home, Obstacle, node_name},
 };
@@ -20,7 +20,7 @@ type Places = BTreeMap<NodeId, Vec<Arc<Task>>>;
 
 fn places(state: &State, service: &Service) -> Places {
     let mut places = Places::new();
-    for member in all(state, service).iter().filter(|_| service.spec.has_members()) {
+    for member in members::all(state, service).iter().filter(|_| service.spec.has_members()) {
         let Some(task) = member.tasks.iter().find(|task| task.is_live()) else { continue };
         let uses = volumes::uses(state, member.service, &task.container, task.slot);
         let moving = uses.iter().find_map(|usage| state.move_of(&usage.name));
@@ -74,6 +74,11 @@ pub fn problem(state: &State, service: &Service) -> Option<Obstacle> {
         let hint = format!("weft service rebalance --volumes {}", service.spec.name);
         is_separable(state, task, crowd).then_some(Obstacle { reason, hint })
     })
+}
+
+/// Returns the [`problem`] of a service as a warning.
+pub fn notice(state: &State, service: &Service) -> Option<String> {
+    problem(state, service).map(|Obstacle { reason, hint }| format!("{reason}; {hint}"))
 }
 
 /// Returns a warning for each node on which moves bring the members of a database together.
