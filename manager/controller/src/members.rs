@@ -103,7 +103,7 @@ fn budget(service: &Service) -> usize {
 fn override_hint(service: &Service, missing: usize) -> String {
     let name = &service.spec.name;
     format!(
-        "or let {missing} be missing: weft service update --update-parallelism {missing} {name}"
+        "or risk an outage, and let {missing} be missing: weft service update --update-parallelism {missing} {name}"
     )
 }
 

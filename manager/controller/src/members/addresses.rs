@@ -68,6 +68,10 @@ pub(crate) fn keep(draft: &mut Draft, service: &Service) {
         return;
     }
     let state = draft.state().clone();
+    // The first record closes the way back to 0.4.0, which an upgrade alone must not do.
+    if state.level() < LEVEL && !state.tasks_of(service.id).any(|task| task.is_starting()) {
+        return;
+    }
     let running = || {
         state
             .tasks_of(service.id)
