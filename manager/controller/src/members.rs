@@ -11,6 +11,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use weft_model::{
     Command, Service, State, Task, Time,
     object::{NodeState, PendingReason, Slot},
+    stack,
 };
 
 use crate::{
@@ -85,6 +86,14 @@ pub fn check_stop(state: &State, task: &Task, now: Time) -> Result<(), Wait> {
     let reason = format!("{} is not stopped while {}", task.name(), texts.join(", and "));
     let hint = if lasting < budget(service) {
         String::new()
+    } else if let Some(failed) = state.fellows(service).find(|fellow| fellow.is_paused()) {
+        match stack::name(&failed.spec.labels) {
+            Some(stack) => format!("deploy a corrected release, or: weft stack rollback {stack}"),
+            None => format!(
+                "weft service rollback {}; weft service rollback {}",
+                service.spec.name, failed.spec.name
+            ),
+        }
     } else {
         format!("bring the missing members back; {}", override_hint(service, lasting + 1))
     };
@@ -115,6 +124,25 @@ pub(crate) fn may_stop(draft: &mut Draft, task: &Task) -> bool {
     }
     draft.delayed_stops.insert(task.id, wait.obstacle);
     false
+}
+
+/// Returns whether a primary lets the other services of its database update first, which saves a failover.
+pub(crate) fn goes_last(draft: &mut Draft, service: &Service, task: &Task) -> bool {
+    let state = draft.state();
+    let needs_help =
+        |other: &Arc<Task>| other.stuck.as_ref().is_some_and(|stuck| !stuck.hint.is_empty());
+    let earlier = state.fellows(service).find(|fellow| {
+        hold::open_update(state, fellow).is_some()
+            && rollout::leaving(state, fellow).any(|other| serves(state, other))
+            && !state.tasks_of(fellow.id).any(|other| other.node.is_none() && needs_help(other))
+    });
+    let Some(earlier) = earlier.filter(|_| state.is_primary(task) == Some(true)) else {
+        return false;
+    };
+    let reason =
+        format!("{} is the primary, and is replaced after {}", task.name(), earlier.spec.name);
+    draft.delayed_stops.insert(task.id, Obstacle::new(reason, ""));
+    true
 }
 
 /// Records the refusals of this round with their tasks, and clears the earlier ones.

@@ -107,6 +107,7 @@ fn begin(
             // The slots before it may have used up the canaries.
             _ if slots::may_stay(draft.state(), service, old) => {}
             _ if order == UpdateOrder::StopFirst && !members::may_stop(draft, old) => {}
+            _ if members::goes_last(draft, service, old) => {}
             _ => succeed(draft, service, old, order, start, ids),
         }
     }

@@ -23,6 +23,7 @@ fn with_fellows() -> World {
         world.other(number, 1, |spec| {
             spec.member_of = "db".to_owned();
             spec.container.mounts = vec![volume(&format!("data{number}"))];
+            spec.primary_check = Some(weft_model::spec::HealthTest::Shell("leads".to_owned()));
         });
     }
     world.finish();
@@ -32,6 +33,26 @@ fn with_fellows() -> World {
 impl World {
     fn serving(&self) -> usize {
         self.state.tasks().filter(|task| crate::slots::serves(&self.state, task)).count()
+    }
+
+    /// Reports that the task of a service passes its primary check, and returns it.
+    fn promote(&mut self, service: &str) -> Arc<Task> {
+        let task = self.live().into_iter().find(|task| task.service_name == service).unwrap();
+        let report = TaskReport {
+            task: task.id,
+            state: TaskState::Running,
+            message: String::new(),
+            error: String::new(),
+            exit_code: None,
+            pid: 1,
+            released: false,
+            unhealthy: false,
+            prepared: false,
+            unready: false,
+            primary: true,
+        };
+        self.apply(Command::Report { node: task.node.unwrap(), reports: vec![report] });
+        task
     }
 
     fn renew_fellows(&mut self) {
@@ -124,11 +145,26 @@ fn update_and_drains_share_one_budget() {
 }
 
 #[test]
-fn services_of_one_database_are_updated_in_turn() {
+fn services_of_one_database_are_updated_in_turn_with_the_primary_last() {
     let mut world = with_fellows();
+    world.promote("s1");
     world.renew_fellows();
     assert_eq!(world.fewest_serving(), 2);
     assert!(world.live().iter().all(|task| task.is_ready() && task.spec_version == 2));
+    assert_eq!(world.live().iter().max_by_key(|task| task.ran_since).unwrap().name(), "s1.1");
+}
+
+#[test]
+fn first_primary_stays_until_its_node_is_silent_and_another_passes() {
+    let mut world = with_fellows();
+    let first = world.promote("s2");
+    world.set_node(2, NodeState::Silent);
+    assert_eq!(world.state.is_primary(&first), Some(true));
+    world.set_node(2, NodeState::Ready);
+    let second = world.promote("s1");
+    assert_eq!(world.state.is_primary(&second), Some(false));
+    world.set_node(2, NodeState::Silent);
+    assert_eq!(world.state.is_primary(&second), Some(true));
 }
 
 #[test]

@@ -6,7 +6,9 @@ use std::{
 };
 
 use tonic::{Code, Status};
-use weft_manager_controller::{hold, hosts, ids::IdSource, inherit, volumes::notices};
+use weft_manager_controller::{
+    crowding, hold, hosts, ids::IdSource, inherit, members, volumes::notices,
+};
 use weft_model::{
     Command, Network, Service, State, Task, Time,
     command::UpdateKind,
@@ -89,13 +91,9 @@ impl Draft {
                 change.notices.extend(hosts::notices::of_service(&self.state, service));
                 if before.service(service.id).is_some_and(|old| old.started != service.started) {
                     change.notices.extend(inherit::notices(&self.state, service));
-                    change
-                        .notices
-                        .extend(weft_manager_controller::members::notices(&self.state, service));
-                    change
-                        .notices
-                        .extend(weft_manager_controller::crowding::notice(&self.state, service));
                 }
+                change.notices.extend(members::notices(&self.state, service));
+                change.notices.extend(crowding::notice(&self.state, service));
                 change
                     .notices
                     .extend(weft_model::access::unmatched_rules(&self.state, &service.spec));
