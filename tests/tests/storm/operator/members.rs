@@ -27,7 +27,7 @@ impl World {
         self.write("ready.sh", "test -e /started");
         let dir = self.lab.dir().display();
         format!(
-            "--name trio --init --replicas 3 --mount src=trio{{{{.Task.Slot}}}},dst=/d --update-monitor 500ms \
+            "--name trio --init --replicas 3 --mount src=trio{{{{.Task.Slot}}}},dst=/data --update-monitor 500ms \
              --mount type=bind,src={dir}/member.sh,dst=/member --mount type=bind,src={dir}/ready.sh,dst=/ready \
              --health-cmd sh</ready --health-interval 1s --health-start-period 1m {IMAGE} sh /member"
         )
