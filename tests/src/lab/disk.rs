@@ -14,10 +14,16 @@ impl Host {
     /// Makes the state directory an ext4 file system on a loop device. Its image is in memory, and
     /// ends with the host's mount namespace.
     pub fn add_disk(&self) {
-        self.at_disk(
-            "mkdir -p $state ${image%/*}; mount -t tmpfs none ${image%/*}; truncate -s 512M $image
-             mkfs.ext4 -q -b 4096 -m 0 $image; mount -o loop $image $state",
-        );
+        self.add_disk_of(512);
+    }
+
+    /// Like [`Self::add_disk`], with another size. [`Self::fill_disk`] cannot fill a larger one.
+    pub fn add_disk_of(&self, mebibytes: u32) {
+        self.at_disk(&format!(
+            "mkdir -p $state ${{image%/*}}; mount -t tmpfs none ${{image%/*}}
+             truncate -s {mebibytes}M $image
+             mkfs.ext4 -q -b 4096 -m 0 $image; mount -o loop $image $state"
+        ));
     }
 
     /// Returns the path at which processes outside of the host see its disk.
