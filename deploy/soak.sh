@@ -15,6 +15,7 @@ parts=(
   'operator binary(storm) & test(/^operator::/)'
   'moves binary(storm) & test(/^moves::/)'
   'storm binary(storm)'
+  'databases binary(databases)'
   'swarm binary(swarm)'
   'containers binary(run_soak)'
   'traffic binary(packet) | test(/all_traffic_stays_encrypted|updates_renewals_and_restarts/)'
