@@ -480,6 +480,11 @@ pub enum Command {
         task: TaskId,
         attachments: Vec<NewAttachment>,
     },
+    /// Sets [`crate::Task::stops_by`].
+    ClaimStop {
+        task: TaskId,
+        until: Time,
+    },
     /// Lets a held task start.
     Proceed {
         task: TaskId,
@@ -717,6 +722,7 @@ impl Command {
                 | Self::Inherit { .. }
                 | Self::KeepAddresses { .. }
                 | Self::Reattach { .. }
+                | Self::ClaimStop { .. }
                 | Self::Proceed { .. }
                 | Self::Retain { .. }
                 | Self::Doubt { .. }

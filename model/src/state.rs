@@ -316,6 +316,9 @@ impl State {
             Command::Inherit { task, from } => self.edit_task(*task, |task| task.inherits = *from),
             Command::KeepAddresses { task } => self.keep_addresses(*task),
             Command::Reattach { task, attachments } => self.reattach(*task, attachments),
+            Command::ClaimStop { task, until } => {
+                self.edit_task(*task, |task| task.stops_by = Some(*until))
+            }
             Command::Proceed { task } => self.edit_task(*task, |task| task.held = false),
             Command::Retain { task, spec_version } => {
                 self.edit_task(*task, |task| task.spec_version = *spec_version)

@@ -45,9 +45,6 @@ pub(super) async fn backup(
         let hint = format!("write to a file: weft volume backup {name} -o {name}.tar.zst");
         return Err(CliError::refused(what, "the output is a terminal").or_hint(hint));
     }
-    if args.stop {
-        await_members(client, &what, name, context).await?;
-    }
     let client = copies::source(client, &what, name, context).await?;
     let mode = match (args.stop, args.live) {
         (true, _) => v1::BackupMode::Stop,
@@ -90,29 +87,6 @@ pub(super) async fn backup(
     }
     if !args.quiet {
         writeln!(context.err, "{}", describe(&summary, mode))?;
-    }
-    Ok(())
-}
-
-/// Waits until the managers let the tasks that have a volume stop.
-async fn await_members(
-    client: &Client,
-    what: &str,
-    name: &str,
-    context: &mut Context<'_>,
-) -> Result {
-    const POLL: std::time::Duration = std::time::Duration::from_millis(500);
-    let mut shown = String::new();
-    while let Some(wait) = super::binding::locate(client, name).await.wait {
-        if !wait.hint.is_empty() {
-            return Err(CliError::refused(what, wait.reason)
-                .or_hint(format!("leave out --stop; or {}", wait.hint)));
-        }
-        if wait.reason != shown {
-            writeln!(context.err, "waiting: {}", one_line(&wait.reason))?;
-            shown = wait.reason;
-        }
-        tokio::time::sleep(POLL).await;
     }
     Ok(())
 }

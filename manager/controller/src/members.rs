@@ -6,7 +6,7 @@
 pub mod absence;
 pub(crate) mod addresses;
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use weft_model::{
     Command, Service, State, Task, Time,
@@ -23,6 +23,10 @@ use crate::{
 
 /// Maximum number of missing members that a message names.
 const NAMED_MAX: usize = 3;
+/// Level from which slots keep addresses, and stops are claimed.
+const LEVEL: weft_model::schema::Level = 4;
+/// Time for a node to report a stop that it has claimed, beyond the task's grace period.
+const CLAIM: Duration = Duration::from_secs(30);
 
 /// Reason why a member keeps running.
 #[derive(Clone, Debug)]
@@ -45,7 +49,7 @@ enum Absence {
     Lasting(String),
     Passing(&'static str),
     /// The member serves, and counts from this time.
-    Fresh(Time),
+    Until(Time, &'static str),
 }
 
 /// Checks that a task may be stopped although nothing is wrong with it.
@@ -75,9 +79,9 @@ pub fn check_stop(state: &State, task: &Task, now: Time) -> Result<(), Wait> {
                 text.as_str()
             }
             Absence::Passing(text) => text,
-            Absence::Fresh(until) => {
+            Absence::Until(until, text) => {
                 times.push(*until);
-                "has only just started"
+                text
             }
         };
         texts.push(format!("{name} {text}"));
@@ -114,6 +118,27 @@ fn override_hint(service: &Service, missing: usize) -> String {
     format!(
         "or risk an outage, and let {missing} be missing: weft service update --update-parallelism {missing} {name}"
     )
+}
+
+/// Asks [`check_stop`] for a node, and returns the commands that keep others from getting the same answer.
+pub fn claim_stops<'a>(
+    state: &State,
+    tasks: impl Iterator<Item = &'a Arc<Task>>,
+    now: Time,
+) -> Result<Vec<Command>, Wait> {
+    let mut commands = Vec::new();
+    for task in tasks {
+        check_stop(state, task, now)?;
+        if state.supports(LEVEL)
+            && state.service(task.service).is_some_and(|service| service.spec.has_members())
+        {
+            commands.push(Command::ClaimStop {
+                task: task.id,
+                until: now + task.container.stop_grace + CLAIM,
+            });
+        }
+    }
+    Ok(commands)
 }
 
 /// Asks [`check_stop`] for a controller, and notes the reason of a refusal for [`explain`].
@@ -246,6 +271,9 @@ impl Member<'_> {
                 node.description.hostname
             )));
         }
+        if let Some(until) = task.stops_by.filter(|until| *until > now) {
+            return Some(Absence::Until(until, "stops for a backup"));
+        }
         let stopping = state.moves().filter(|found| found.stage.excludes_tasks());
         if stopping
             .flat_map(|found| found.spec.volumes.keys())
@@ -265,7 +293,7 @@ impl Member<'_> {
         let until = task.status.since + settling;
         let has_returned =
             self.tasks.iter().any(|old| old.id != task.id && old.ran_since.is_some());
-        (has_returned && until > now).then_some(Absence::Fresh(until))
+        (has_returned && until > now).then_some(Absence::Until(until, "has only just started"))
     }
 
     fn without_service(&self, state: &State) -> Absence {

@@ -48,12 +48,7 @@ impl BindingService for Api {
         });
         let mut nodes: Vec<_> = having.map(|node| node.hostname.clone()).collect();
         nodes.sort();
-        Ok(Response::new(v1::LocateVolumeResponse {
-            binding,
-            nodes,
-            doubt: doubt(&state, name),
-            wait: stop_wait(&state, name, self.manager()?.core.clock.now()),
-        }))
+        Ok(Response::new(v1::LocateVolumeResponse { binding, nodes, doubt: doubt(&state, name) }))
     }
 
     async fn get(
@@ -63,8 +58,7 @@ impl BindingService for Api {
         let (state, name) = (self.manager()?.current().await?, &request.get_ref().name);
         let binding = state.binding(name).map(|binding| shown(&state, binding));
         let doubt = doubt(&state, name);
-        let wait = stop_wait(&state, name, self.manager()?.core.clock.now());
-        Ok(Response::new(v1::LocateVolumeResponse { binding, nodes: Vec::new(), doubt, wait }))
+        Ok(Response::new(v1::LocateVolumeResponse { binding, nodes: Vec::new(), doubt }))
     }
 
     async fn bind(
@@ -131,6 +125,36 @@ impl BindingService for Api {
         };
         let answer = self.manager()?.decide_all(named(&request)?, choice).await?;
         Ok(Response::new(answer.unwrap_or_default()))
+    }
+
+    async fn claim_stop(
+        &self,
+        request: Request<v1::ClaimStopRequest>,
+    ) -> Answer<v1::ClaimStopResponse> {
+        let node = calling_node(&request)?;
+        let manager = self.manager()?;
+        let choice = |state: &State, _: &mut dyn IdSource| {
+            let named =
+                request.get_ref().task_ids.iter().filter_map(|id| state.task(id.parse().ok()?));
+            let own = named.filter(|task| task.node == Some(node));
+            Ok(
+                match weft_manager_controller::members::claim_stops(
+                    state,
+                    own,
+                    manager.core.clock.now(),
+                ) {
+                    Ok(commands) => (commands, None),
+                    Err(wait) => (Vec::new(), Some(wait.obstacle)),
+                },
+            )
+        };
+        let obstacle = manager.decide_all(None, choice).await?.flatten();
+        let wait = obstacle.map(|obstacle| v1::Stuck {
+            reason: obstacle.reason,
+            hint: obstacle.hint,
+            ..Default::default()
+        });
+        Ok(Response::new(v1::ClaimStopResponse { wait }))
     }
 
     async fn release(
@@ -261,14 +285,4 @@ pub(super) fn all(state: &State) -> Vec<v1::VolumeBinding> {
         ..shown(state, binding)
     };
     state.bindings().map(|binding| &**binding).map(with_users).collect()
-}
-
-/// Returns why a task that has a volume may not be stopped for a backup.
-fn stop_wait(state: &State, name: &str, now: weft_model::Time) -> Option<v1::Stuck> {
-    let wait = volumes::candidates(state, name).find_map(|service| {
-        let mut users =
-            state.tasks_of(service.id).filter(|task| volumes::mounts(state, service, task, name));
-        users.find_map(|task| weft_manager_controller::members::check_stop(state, task, now).err())
-    })?;
-    Some(v1::Stuck { reason: wait.obstacle.reason, hint: wait.obstacle.hint, ..Default::default() })
 }

@@ -213,6 +213,7 @@ pub const RULES: &[Rule] = &[
     call("/weft.v1.BindingService/Bind", Callers::API, Leader),
     call("/weft.v1.BindingService/Forget", Callers::API, Leader),
     call("/weft.v1.BindingService/Release", Callers::NODE, Leader),
+    call("/weft.v1.BindingService/ClaimStop", Callers::NODE, Leader),
     call("/weft.v1.VolumeMoveService/Start", Callers::API, Leader),
     call("/weft.v1.VolumeMoveService/Cancel", Callers::API, Leader),
     call("/weft.v1.VolumeMoveService/List", Callers::READ, Leader),

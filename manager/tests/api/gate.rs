@@ -111,7 +111,7 @@ fn allowed(path: &str) -> &'static str {
         ("weft.v1.JoinService" | "weft.v1.AddressService", _) => "LMWCA",
         ("weft.v1.RaftService" | "weft.v1.AgentService" | "weft.v1.RecoveryService", _) => "M",
         ("weft.v1.ImageDirectoryService", _) | ("weft.v1.ImagePeerService", "ReadBlob") => "MW",
-        ("weft.v1.BindingService", "Release") => "MW",
+        ("weft.v1.BindingService", "Release" | "ClaimStop") => "MW",
         ("weft.v1.BindingService", "Get") => "LMWCV",
         ("weft.v1.VolumeMoveService", "List") => "LMCV",
         ("weft.v1.VolumePeerService", "Measure") => "M",

@@ -224,6 +224,9 @@ pub struct Task {
     /// Set when a running task of a service with a drain timeout is told to stop.
     #[serde(default, skip_serializing_if = "is_default")]
     pub drain: Option<Drain>,
+    /// Time until which a member counts as missing, because its node may stop it for a backup.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub stops_by: Option<Time>,
     /// Whether the task joins a VIP that is in use, and so gets connections only once it listens.
     #[serde(default, skip_serializing_if = "is_default")]
     pub takes_over: bool,

@@ -53,6 +53,7 @@ impl State {
             ports: Arc::new(service.spec.ports.clone()),
             routes: service.spec.routed_ports(),
             drain: None,
+            stops_by: None,
             takes_over,
             held: false,
             prepared: false,

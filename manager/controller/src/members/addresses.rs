@@ -5,19 +5,15 @@
 
 use std::net::IpAddr;
 
-use weft_model::{
-    AttachmentId, Command, NetworkId, Service, State, Task, command::NewAttachment, schema::Level,
-};
+use weft_model::{AttachmentId, Command, NetworkId, Service, State, Task, command::NewAttachment};
 
+use super::LEVEL;
 use crate::{
     draft::Draft,
     ids::IdSource,
     slots::is_in_touch,
     volumes::{self, Home},
 };
-
-/// Level from which slots keep addresses.
-const LEVEL: Level = 4;
 
 /// Returns the addresses of a task's slot on a network, if they are free.
 pub(crate) fn available(state: &State, task: &Task, network: NetworkId) -> Option<Vec<IpAddr>> {

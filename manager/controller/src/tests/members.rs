@@ -284,3 +284,18 @@ fn members_keep_their_addresses() {
         assert_eq!(addresses(&world), first, "event {index}");
     }
 }
+
+#[test]
+fn stop_that_a_node_has_claimed_holds_up_others_until_it_expires() {
+    let mut world = World::running(3, 3, by_slot);
+    let claim = |world: &World, index: usize| {
+        crate::members::claim_stops(&world.state, world.live().get(index).into_iter(), world.now)
+    };
+    claim(&world, 2).unwrap().into_iter().for_each(|command| world.apply(command));
+    assert!(claim(&world, 1).is_err());
+    world.update(renew);
+    world.settle();
+    world.assert_pending("web.3 stops for a backup");
+    world.finish();
+    assert_eq!(world.outline(), "1:new@n1 2:new@n2 3:new@n3");
+}

@@ -109,7 +109,45 @@ impl Backup {
             Ok(mirror)
         };
         let mirror = self.step(COPYING, live).await?;
+        if self.mode == BackupMode::Stop {
+            self.await_members().await?;
+        }
         self.copy_last_changes(mirror).await
+    }
+
+    /// Waits until the other members of a database can do without the writers of the volume.
+    async fn await_members(&mut self) -> Result<(), Status> {
+        const POLL: std::time::Duration = std::time::Duration::from_millis(500);
+        while !self.client.is_closed() {
+            match users::claim_stop(&self.sources, &self.volume.name).await {
+                Ok(None) => return Ok(()),
+                Ok(Some(wait)) if wait.hint.is_empty() => {
+                    tracing::debug!(
+                        volume = self.volume.name,
+                        reason = wait.reason,
+                        "a backup waits"
+                    );
+                    tokio::time::sleep(POLL).await;
+                }
+                Ok(Some(wait)) => {
+                    let hint = format!("leave out --stop; or {}", wait.hint);
+                    return Err(weft_proto::convert::status::hinted(
+                        tonic::Code::FailedPrecondition,
+                        wait.reason,
+                        Some(&hint),
+                    ));
+                }
+                // A broken cluster is a reason for a backup.
+                Err(status) => {
+                    self.summary.notices.push(format!(
+                        "the managers could not be asked before the stop: {}",
+                        status.message()
+                    ));
+                    return Ok(());
+                }
+            }
+        }
+        Err(Status::cancelled("the client has gone"))
     }
 
     async fn copy_last_changes(&mut self, mut mirror: Mirror) -> Result<(), Status> {

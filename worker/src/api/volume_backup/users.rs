@@ -4,11 +4,14 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::task::JoinHandle;
 use tonic::Status;
+use weft_proto::v1::{self, binding_service_client::BindingServiceClient};
 use weft_worker_runtime::{Access, ContainerId, Found, Mount, Phase, labels};
 
 use crate::api::{Sources, internal, own, refusal};
 
 const POLL: Duration = Duration::from_millis(20);
+/// Time for the managers to answer. It covers an election.
+const MANAGERS_WITHIN: Duration = Duration::from_secs(10);
 
 pub(super) struct User {
     pub id: ContainerId,
@@ -42,6 +45,24 @@ pub(super) async fn of(sources: &Sources, volume: &str) -> Result<Vec<User>, Sta
     let mut users: Vec<User> = sources.all().await?.into_iter().filter_map(user).collect();
     users.sort_by(|a, b| a.id.cmp(&b.id));
     Ok(users)
+}
+
+/// Asks the managers whether the tasks that write a volume may stop, and returns why not.
+pub(super) async fn claim_stop(
+    sources: &Sources,
+    volume: &str,
+) -> Result<Option<v1::Stuck>, Status> {
+    let tasks =
+        of(sources, volume).await?.into_iter().filter(|user| user.writes && user.service.is_some());
+    let request =
+        &v1::ClaimStopRequest { task_ids: tasks.map(|user| user.id.to_string()).collect() };
+    let leader = sources.local.as_ref().and_then(|local| local.backend.leader());
+    let Some(leader) = leader.filter(|_| !request.task_ids.is_empty()) else { return Ok(None) };
+    let claim = |channel| async move {
+        BindingServiceClient::new(channel).claim_stop(request.clone()).await
+    };
+    let answer = tokio::time::timeout(MANAGERS_WITHIN, leader.call_any(claim)).await;
+    Ok(answer.map_err(|_| Status::deadline_exceeded("no answer"))??.into_inner().wait)
 }
 
 pub(super) type Restart = JoinHandle<Result<(), Status>>;
