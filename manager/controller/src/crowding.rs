@@ -20,7 +20,7 @@ type Places = BTreeMap<NodeId, Vec<Arc<Task>>>;
 
 fn places(state: &State, service: &Service) -> Places {
     let mut places = Places::new();
-    for member in members::all(state, service).iter().filter(|_| service.spec.has_members()) {
+    for member in members::all(state, service).iter().filter(|_| service.has_members()) {
         let Some(task) = member.tasks.iter().find(|task| task.is_live()) else { continue };
         let uses = volumes::uses(state, member.service, &task.container, task.slot);
         let moving = uses.iter().find_map(|usage| state.move_of(&usage.name));
@@ -56,7 +56,7 @@ fn is_separable(state: &State, task: &Task, crowd: &[Arc<Task>]) -> bool {
 
 /// Describes members that share a node although one of the service could be on a node that has none.
 pub fn problem(state: &State, service: &Service) -> Option<Obstacle> {
-    if !service.spec.has_members() {
+    if !service.has_members() {
         return None;
     }
     let places = places(state, service);

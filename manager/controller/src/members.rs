@@ -57,7 +57,7 @@ enum Absence {
 /// # Errors
 /// If it serves, and as many other members are missing as its service updates at once.
 pub fn check_stop(state: &State, task: &Task, now: Time) -> Result<(), Wait> {
-    let service = state.service(task.service).filter(|service| service.spec.has_members());
+    let service = state.service(task.service).filter(|service| service.has_members());
     let Some(service) = service.filter(|service| task.is_ready() && budget(service) < usize::MAX)
     else {
         return Ok(());
@@ -130,7 +130,7 @@ pub fn claim_stops<'a>(
     for task in tasks {
         check_stop(state, task, now)?;
         if state.supports(LEVEL)
-            && state.service(task.service).is_some_and(|service| service.spec.has_members())
+            && state.service(task.service).is_some_and(|service| service.has_members())
         {
             commands.push(Command::ClaimStop {
                 task: task.id,
@@ -192,7 +192,7 @@ pub(crate) fn explain(draft: &mut Draft) {
 
 /// Returns warnings about the members of a service whose spec has just changed.
 pub fn notices(state: &State, service: &Service) -> Vec<String> {
-    if !service.spec.has_members() {
+    if !service.has_members() {
         return Vec::new();
     }
     let wanted = scale::wanted(state, service);

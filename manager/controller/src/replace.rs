@@ -79,7 +79,7 @@ fn begin(
     });
     let mut due: Vec<_> = due.collect();
     // A member that waits to be scaled away needs no successor.
-    if service.spec.has_members() {
+    if service.has_members() {
         let wanted = scale::wanted(draft.state(), service);
         due.retain(|(_, old, _)| wanted.contains(&old.slot));
     }
@@ -97,7 +97,7 @@ fn begin(
     let next_batch = rollout.last_start().map(|start| start + rollout.config.delay);
     for (turn, (_, old, start)) in due.into_iter().enumerate() {
         // Members that do not serve may all need the new spec to find each other.
-        let is_urgent = service.spec.has_members() && !old.is_ready();
+        let is_urgent = service.has_members() && !old.is_ready();
         if turn >= room && !is_urgent {
             continue;
         }

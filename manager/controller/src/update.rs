@@ -21,7 +21,9 @@ const ROLLING_BACK: &str = "rollback in progress";
 
 /// Takes the failure action of every update in which too many slots have failed.
 pub(crate) fn run(draft: &mut Draft) {
-    for service in draft.services() {
+    for id in draft.services().iter().map(|service| service.id) {
+        // The failure of a fellow may have changed the service in this loop.
+        let Some(service) = draft.state().service(id).cloned() else { continue };
         let Some(update) = service.update_in_progress().filter(|_| !service.stopped) else {
             continue;
         };
@@ -41,9 +43,14 @@ pub(crate) fn run(draft: &mut Draft) {
             && service.update_config().failure_action == FailureAction::Rollback;
         let cause = format!("{} failed: {}", failed.name(), reason(failed));
         // With no old task left to protect, the update waits for one that may only be slow.
-        let may_recover =
-            failed.status.unready && rollout::leaving(&state, &service).next().is_none();
+        let may_recover = failed.status.unready
+            && state
+                .with_fellows(&service)
+                .all(|part| rollout::leaving(&state, part).next().is_none());
         let is_rolled_back = rolls_back && roll_back(draft, &service, &cause);
+        if is_rolled_back || !may_recover {
+            halt_fellows(draft, &service, is_rolled_back, &cause);
+        }
         if !is_rolled_back && !may_recover {
             let cause = match awaited {
                 Some(_) => format!(": {cause}"),
@@ -61,12 +68,29 @@ pub(crate) fn run(draft: &mut Draft) {
 /// Returns the commands that take back a release whose tasks run, but answer badly.
 pub fn reject(state: &State, now: Time, service: &Service, cause: &str) -> Vec<Command> {
     let mut draft = Draft::new(state, now);
-    if let Some(update) = service.release_on_trial()
-        && !roll_back(&mut draft, service, cause)
-    {
-        pause(&mut draft, service, update, &format!(": {cause}"));
-    }
+    take_back(&mut draft, service, cause);
     draft.finish().commands
+}
+
+fn take_back(draft: &mut Draft, service: &Service, cause: &str) {
+    let Some(update) = service.release_on_trial() else { return };
+    let is_rolled_back = roll_back(draft, service, cause);
+    if !is_rolled_back {
+        pause(draft, service, update, &format!(": {cause}"));
+    }
+    halt_fellows(draft, service, is_rolled_back, cause);
+}
+
+/// Keeps a release that has failed in one service of a database from the others, which would try it
+/// in their turn, or get it with their next restart.
+fn halt_fellows(draft: &mut Draft, service: &Service, rolls_back: bool, cause: &str) {
+    let state = draft.state().clone();
+    for fellow in state.fellows(service).filter(|_| service.rebalance.is_empty()) {
+        let Some(update) = fellow.update_in_progress() else { continue };
+        if !(rolls_back && roll_back(draft, fellow, cause)) && fellow.release_on_trial().is_some() {
+            pause(draft, fellow, update, &format!(": {cause}"));
+        }
+    }
 }
 
 /// Keeps the name of the awaited step in the message.

@@ -133,7 +133,7 @@ impl Refers for Service {
             .chain(fixed)
             .chain(one_off)
             .chain(self.spec.primary_check.as_ref().map(|_| Referent::Primary))
-            .chain((!self.spec.member_of.is_empty()).then_some(Referent::Members))
+            .chain(self.database().map(|_| Referent::Members))
             .chain(affinity)
             .chain(names)
             .collect()

@@ -27,15 +27,34 @@ impl Node {
     }
 }
 
+impl Service {
+    /// Returns whether the slots are members of a database. The tasks that an update has yet to
+    /// replace stay members, so that it stops them in turn even if it ends the membership.
+    pub fn has_members(&self) -> bool {
+        self.specs_in_use().any(|spec| spec.has_members())
+    }
+
+    /// Returns the name of the database that the service forms with others.
+    pub(super) fn database(&self) -> Option<&str> {
+        self.specs_in_use()
+            .map(|spec| spec.member_of.as_str())
+            .filter(|name| !name.is_empty())
+            .last()
+    }
+}
+
 impl State {
     /// Returns the other services that are members of the same database.
     pub fn fellows<'a>(&'a self, service: &'a Service) -> impl Iterator<Item = &'a Arc<Service>> {
-        let own = &service.spec;
-        let candidates = (!own.member_of.is_empty()).then(|| self.services.of(Referent::Members));
+        let own = service.database();
+        let candidates = own.map(|_| self.services.of(Referent::Members));
         candidates.into_iter().flatten().filter(move |other| {
             other.id != service.id
-                && other.spec.member_of.eq_ignore_ascii_case(&own.member_of)
-                && stack::name(&other.spec.labels) == stack::name(&own.labels)
+                && other
+                    .database()
+                    .zip(own)
+                    .is_some_and(|(name, own)| name.eq_ignore_ascii_case(own))
+                && stack::name(&other.spec.labels) == stack::name(&service.spec.labels)
         })
     }
 

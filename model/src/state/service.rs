@@ -82,7 +82,7 @@ impl State {
         }
         next.spec = Arc::clone(spec);
         next.vips = vips.clone();
-        if !spec.has_members() {
+        if !spec.has_members() && !service.has_members() {
             next.slot_addresses.clear();
         }
         let old = &service.spec.container;

@@ -25,7 +25,7 @@ pub fn waits(state: &State, node: &Node, now: Time) -> Vec<Obstacle> {
 /// Returns why a node may not reboot now, apart from the tasks that have yet to leave it.
 pub fn reboot_obstacles(state: &State, node: &Node, now: Time) -> Vec<Obstacle> {
     let mut obstacles = waits(state, node, now);
-    for service in services_on(state, node).filter(|service| service.spec.has_members()) {
+    for service in services_on(state, node).filter(|service| service.has_members()) {
         obstacles.extend(too_many(state, service, node));
         obstacles.extend(unproved(state, service, node, now));
     }

@@ -57,7 +57,7 @@ pub(crate) fn take_over(draft: &mut Draft, task: &Task, ids: &mut dyn IdSource) 
 
 /// Records the addresses with which the members of a service start or run.
 pub(crate) fn keep(draft: &mut Draft, service: &Service) {
-    if !service.spec.has_members()
+    if !service.has_members()
         || service.spec.mode.replicas().is_none()
         || !draft.state().supports(LEVEL)
     {

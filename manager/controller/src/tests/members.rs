@@ -55,10 +55,10 @@ impl World {
         task
     }
 
-    fn renew_fellows(&mut self) {
+    fn change_fellows(&mut self, change: fn(&mut ServiceSpec)) {
         for id in (1..=3).map(|number| ServiceId::from_bytes([number; 32])) {
             let mut spec = Arc::clone(&self.state.service(id).unwrap().spec);
-            renew(Arc::make_mut(&mut spec));
+            change(Arc::make_mut(&mut spec));
             let kind = UpdateKind::Update;
             self.apply(Command::UpdateService { id, expect: None, spec, vips: [].into(), kind });
         }
@@ -148,7 +148,7 @@ fn update_and_drains_share_one_budget() {
 fn services_of_one_database_are_updated_in_turn_with_the_primary_last() {
     let mut world = with_fellows();
     world.promote("s1");
-    world.renew_fellows();
+    world.change_fellows(renew);
     assert_eq!(world.fewest_serving(), 2);
     assert!(world.live().iter().all(|task| task.is_ready() && task.spec_version == 2));
     assert_eq!(world.live().iter().max_by_key(|task| task.ran_since).unwrap().name(), "s1.1");
@@ -170,13 +170,30 @@ fn first_primary_stays_until_its_node_is_silent_and_another_passes() {
 #[test]
 fn release_that_crashes_one_service_does_not_reach_its_fellows() {
     let mut world = with_fellows();
-    world.renew_fellows();
+    world.change_fellows(renew);
     world.settle();
     let first =
         world.live().into_iter().find(|task| task.is_ready() && task.spec_version == 2).unwrap();
     world.report(first.node.unwrap(), &first, TaskState::Failed);
     assert_eq!(world.fewest_serving(), 2);
-    world.assert_pending("s1.1 has failed its update");
+    for task in world.live() {
+        world.report(task.node.unwrap(), &task, TaskState::Failed);
+    }
+    world.fewest_serving();
+    let renewed = world.live().into_iter().filter(|task| !task.container.env.is_empty());
+    assert_eq!(Vec::from_iter(renewed.map(|task| task.name())), ["s1.1"]);
+}
+
+#[test]
+fn update_that_ends_the_membership_still_stops_the_services_in_turn() {
+    let mut world = with_fellows();
+    world.change_fellows(|spec| {
+        renew(spec);
+        spec.member_of.clear();
+        spec.primary_check = None;
+    });
+    assert_eq!(world.fewest_serving(), 2);
+    assert!(world.live().iter().all(|task| task.spec_version == 2));
 }
 
 fn reboot_obstacles(world: &World, number: u8) -> Vec<String> {
