@@ -5,6 +5,7 @@
 
 pub mod absence;
 pub(crate) mod addresses;
+pub(crate) mod primary;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 

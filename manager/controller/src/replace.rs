@@ -11,7 +11,8 @@ use crate::ids::IdSource;
 use crate::{
     draft::Draft,
     fill::{self, NewTask},
-    hold, members,
+    hold,
+    members::{self, primary},
     restart::Start,
     rollout::{self, Phase, Rollout},
     scale,
@@ -179,7 +180,9 @@ fn finish(
             slots::stop(draft, task);
         }
     }
-    if let Some(update) = update {
+    if let Some(update) = update
+        && matches!(primary::judge(draft.state(), service, draft.now()), primary::Verdict::Passed)
+    {
         update::complete(draft, service, update);
     }
 }

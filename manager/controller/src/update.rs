@@ -12,6 +12,7 @@ use weft_model::{
 use crate::{
     draft::Draft,
     hold,
+    members::primary::{self, Verdict},
     rollout::{self, Rollout},
     slots,
 };
@@ -36,6 +37,7 @@ pub(crate) fn run(draft: &mut Draft) {
         };
         let Some(failed) = failed else {
             note_wait(draft, &service, update, awaited);
+            judge_primary(draft, &service, update);
             continue;
         };
         // The previous spec has nothing to do with a rebalance.
@@ -70,6 +72,21 @@ pub fn reject(state: &State, now: Time, service: &Service, cause: &str) -> Vec<C
     let mut draft = Draft::new(state, now);
     take_back(&mut draft, service, cause);
     draft.finish().commands
+}
+
+fn judge_primary(draft: &mut Draft, service: &Service, update: &UpdateStatus) {
+    // A paused update would leave a wrong check in force.
+    let rolls_back = primary::has_new_check(service)
+        || service.update_config().failure_action == FailureAction::Rollback;
+    match primary::judge(draft.state(), service, draft.now()) {
+        Verdict::Passed | Verdict::Open(None) => {}
+        Verdict::Open(Some(at)) => draft.wake(at),
+        Verdict::Failed(cause) if rolls_back => take_back(draft, service, &cause),
+        Verdict::Failed(cause) => {
+            pause(draft, service, update, &format!(": {cause}"));
+            halt_fellows(draft, service, false, &cause);
+        }
+    }
 }
 
 fn take_back(draft: &mut Draft, service: &Service, cause: &str) {

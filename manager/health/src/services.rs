@@ -99,17 +99,19 @@ impl Services {
 fn missing_primary(state: &State, service: &Service) -> Option<Problem> {
     service.spec.primary_check.as_ref()?;
     let serving = state.tasks_of(service.id).find(|task| convert::seen::serves(state, task))?;
-    if state.primary(service).is_some_and(|task| convert::seen::down_node(state, task).is_none()) {
-        return None;
-    }
+    let has_primary =
+        state.primary(service).is_some_and(|task| convert::seen::down_node(state, task).is_none());
+    let error = state.tasks_of(service.id).find_map(|task| task.primary_check_error());
+    let reason = error.or((!has_primary).then_some("no task passes the primary check"))?;
     let subject = Subject::new("service", &service.spec.name).of(service.id);
-    let text = format!("{subject}: no task passes the primary check");
+    let text = format!("{subject}: {reason}");
+    let severity = if has_primary { Severity::Warning } else { Severity::Critical };
     let hint = format!(
         "weft service logs {}; try the check: weft exec {} COMMAND",
         service.spec.name,
         serving.name()
     );
-    Some(subject.problem("primary", Severity::Critical, text, hint))
+    Some(subject.problem("primary", severity, text, hint))
 }
 
 /// A paused task still gets its share of the connections, so it must not be forgotten.

@@ -365,6 +365,12 @@ impl Task {
             && !self.unconfirmed
     }
 
+    /// Returns why the primary check of a serving task is of no use.
+    pub fn primary_check_error(&self) -> Option<&str> {
+        (self.primary_check.is_some() && self.is_ready() && !self.status.error.is_empty())
+            .then_some(&self.status.error)
+    }
+
     /// Returns whether the task is due to stop, and waits for other members of its database.
     pub fn awaits_members(&self) -> bool {
         self.is_live() && self.node.is_some() && self.stuck.is_some()

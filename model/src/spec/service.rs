@@ -309,6 +309,8 @@ impl ServiceSpec {
             placement: Placement { constraints, max_replicas_per_node, spread, platforms: _ },
             reservations,
             force_update,
+            // The tasks stay, but the change is an update that may fail.
+            primary_check,
             // A change of the rest replaces no task.
             name: _,
             labels: _,
@@ -328,7 +330,6 @@ impl ServiceSpec {
             job_timeout: _,
             readiness: _,
             member_of: _,
-            primary_check: _,
             primary_alias: _,
             in_project: _,
             recreated: _,
@@ -346,6 +347,7 @@ impl ServiceSpec {
             && *spread == other.placement.spread
             && self.narrowing_platforms() == other.narrowing_platforms()
             && *reservations == other.reservations
+            && *primary_check == other.primary_check
             && *force_update == other.force_update
     }
 

@@ -61,8 +61,8 @@ impl State {
     /// Returns the task that gets the connections of a service with a primary check, which may be one
     /// of a fellow. If several pass, the first keeps them.
     ///
-    /// A database does not fail over because a daemon is silent, so the last report of such a node
-    /// holds until another task passes.
+    /// A database does not fail over because a daemon is silent, so the last report of such a node,
+    /// or of a paused task, holds until another task passes.
     pub fn primary<'a>(&'a self, service: &'a Service) -> Option<&'a Arc<Task>> {
         let tasks = self.with_fellows(service).flat_map(|part| self.tasks_of(part.id));
         let passing = tasks.filter(|task| {
@@ -75,7 +75,10 @@ impl State {
         });
         passing.min_by_key(|task| {
             let node = task.node.and_then(|id| self.node(id));
-            let is_seen = !task.unconfirmed && node.is_some_and(|node| node.in_touch());
+            let is_seen = !task.unconfirmed
+                && node.is_some_and(|node| {
+                    node.in_touch() && !node.description.health.paused_tasks.contains(&task.id)
+                });
             (!is_seen, !task.is_live(), task.status.primary_since, task.slot, task.id)
         })
     }
@@ -111,7 +114,12 @@ impl State {
                     || *task.container == service.spec.container)
         });
         for id in Vec::from_iter(concerned.map(|task| task.id)) {
-            self.change_task(id, |task| task.primary_check.clone_from(check));
+            self.change_task(id, |task| {
+                if task.primary_check_error().is_some() {
+                    task.status.error.clear();
+                }
+                task.primary_check.clone_from(check);
+            });
         }
     }
 

@@ -283,6 +283,9 @@ impl State {
                     }
                     task.status.message = message;
                     task.status.primary_since = primary_since;
+                    if report.changes_check_error(task) {
+                        task.status.error = report.error.chars().take(MESSAGE_MAX).collect();
+                    }
                     task.status.unhealthy |= report.unhealthy;
                     task.prepared |= report.prepared;
                     task.unconfirmed = false;
@@ -362,12 +365,20 @@ impl TaskReport {
             [TaskState::Preparing, TaskState::Preparing] => {
                 is_pulling || (self.prepared && !task.prepared)
             }
-            _ if self.changes_readiness(task) => true,
+            _ if self.changes_readiness(task) || self.changes_check_error(task) => true,
             [TaskState::Running, TaskState::Running] => {
                 task.unconfirmed || self.primary != task.status.primary_since.is_some()
             }
             _ => false,
         }
+    }
+
+    /// See [`Task::primary_check_error`].
+    fn changes_check_error(&self, task: &Task) -> bool {
+        task.primary_check.is_some()
+            && [self.state, task.status.state] == [TaskState::Running; 2]
+            && !self.unready
+            && self.error != task.status.error
     }
 
     /// A daemon that has restarted may take a running task for one that still starts.

@@ -21,7 +21,7 @@ pub fn task(state: &State, task: &Task) -> v1::Task {
     let is_delayed = retry.is_some() && task.attempt > 0 && task.node.is_none();
     let mut status = status(&task.status, seen::task_state(state, task));
     status.primary = state.is_primary(task) == Some(true);
-    if task.is_ready() {
+    if task.is_ready() && task.primary_check_error().is_none() {
         let conflicts = port::conflicts(&task.ports, node.map(|node| &**node).into_iter());
         status.error = conflicts.join("; ");
     }

@@ -1,7 +1,7 @@
 //! Members of databases that replicate themselves: their stops, places, addresses and primary.
 
 use std::{
-    io::{BufRead as _, BufReader, ErrorKind},
+    io::{BufRead as _, BufReader, ErrorKind, Write as _},
     net::TcpStream,
 };
 
@@ -93,7 +93,13 @@ fn alias_and_port_follow_the_primary_and_end_the_connections_to_the_former_one()
         let end = connection.read_line(&mut String::new()).unwrap_err().kind();
         assert!(matches!(end, ErrorKind::ConnectionReset | ErrorKind::ConnectionAborted), "{end}");
     }
-    lead_to("m1");
+    let connections = lead_to("m1");
+    sh("weft service update --primary-cmd 'test -e /data/typo' db")
+        .refused(1, &["rolled back", "fails in the primary"]);
+    for mut connection in connections {
+        connection.get_mut().write_all(b"echo\n").unwrap();
+        assert_eq!(connection.lines().next().unwrap().unwrap(), "echo");
+    }
     sh("weft service ps db | grep '(primary)'").prints(&["db.1"]);
 
     sh("weft service update --endpoint-mode dnsrr db").refused(1, &["needs a virtual address"]);

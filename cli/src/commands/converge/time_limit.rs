@@ -19,6 +19,8 @@ pub(super) const NO_PROGRESS: Duration = Duration::from_secs(30);
 pub(super) const BLOCKED: Duration = Duration::from_secs(5);
 /// The limit while a job runs: a year, which stands for none.
 const UNLIMITED: Duration = Duration::from_secs(365 * 24 * 3600);
+/// Time for which the managers let an update wait for a primary.
+const ELECTION: Duration = Duration::from_secs(60);
 /// Maximum time to wait for health checks, whatever the spec allows.
 const CHECKING_MAX: Duration = Duration::from_secs(600);
 
@@ -56,7 +58,8 @@ pub(super) fn of<'a>(
     let drain = specs.map(|spec| given(&spec.drain_timeout)).max().unwrap_or_default();
     let grace = |task: &v1::Task| task.container.as_ref().or(container)?.stop_grace_period;
     let ending = stopping.iter().map(|task| drain + given(&grace(task))).max().unwrap_or_default();
-    NO_PROGRESS + ending + checking.unwrap_or_default() + longest_pause(service)
+    let election = if spec.primary_check.is_empty() { Duration::ZERO } else { ELECTION };
+    NO_PROGRESS + ending + election + checking.unwrap_or_default() + longest_pause(service)
 }
 
 /// Returns for how long the stopping tasks of other services may keep the sources of these mounts.

@@ -316,3 +316,24 @@ fn stop_that_a_node_has_claimed_holds_up_others_until_it_expires() {
     world.finish();
     assert_eq!(world.outline(), "1:new@n1 2:new@n2 3:new@n3");
 }
+
+#[test]
+fn release_that_leaves_no_primary_fails() {
+    let check = |spec: &mut ServiceSpec| {
+        spec.primary_check = Some(weft_model::spec::HealthTest::Shell("leads".to_owned()))
+    };
+    let outcome = |world: &mut World| {
+        world.finish();
+        world.state.service(WEB).unwrap().update.as_ref().unwrap().state
+    };
+    let mut world = World::running(3, 3, by_slot);
+    let tasks = world.ids();
+    world.update(check);
+    assert_eq!(outcome(&mut world), UpdateState::RollbackCompleted);
+    world.update(check);
+    world.promote("web");
+    assert_eq!(outcome(&mut world), UpdateState::Completed);
+    assert_eq!(world.ids(), tasks);
+    world.update(renew);
+    assert_eq!(outcome(&mut world), UpdateState::Paused);
+}

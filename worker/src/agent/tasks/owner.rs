@@ -71,7 +71,7 @@ pub(super) async fn run(
                 running: task_report(id, TaskState::Running, "started"),
                 is_reported: false,
                 is_unready: false,
-                is_primary: watch::channel(false).1,
+                role: watch::channel(primary::Role::default()).1,
                 needs_client: false,
                 stopped: None,
                 run_time: None,
@@ -109,7 +109,7 @@ struct TaskOwner<'a> {
     /// Whether the last report says that the readiness check fails.
     is_unready: bool,
     /// Result of the primary check.
-    is_primary: watch::Receiver<bool>,
+    role: watch::Receiver<primary::Role>,
     /// Whether the loss of a one-off command's client is yet to be noticed.
     needs_client: bool,
     /// Result of a task that did not end by itself.
@@ -288,10 +288,11 @@ impl TaskOwner<'_> {
             _ => HealthState::Starting,
         };
         let spec = Arc::clone(&self.task.container);
-        let passes = watch::Sender::new(self.task.status.primary_since.is_some());
-        self.is_primary = passes.subscribe();
+        let is_primary = self.task.status.primary_since.is_some();
+        let role = watch::Sender::new(primary::Role { is_primary, error: String::new() });
+        self.role = role.subscribe();
         let ended = tokio::select! {
-            never = primary::watch(self.driver, self.wanted.clone(), passes) => match never {},
+            never = primary::watch(self.driver, self.wanted.clone(), role) => match never {},
             ended = self.driver.supervise(self, &spec, initial) => ended,
         };
         match (ended, self.stopped.take()) {
@@ -433,7 +434,7 @@ impl Owner for TaskOwner<'_> {
         tokio::select! {
             Ok(()) = self.wanted.changed() => {}
             Some(()) = limit => {}
-            Ok(()) = self.is_primary.changed() => {}
+            Ok(()) = self.role.changed() => {}
             () = clients.left(id), if self.needs_client => self.needs_client = false,
             else => std::future::pending().await,
         }
@@ -493,12 +494,12 @@ impl Owner for TaskOwner<'_> {
             Some(Health { state: HealthState::Healthy, .. }) | None => {
                 let was_reported = std::mem::replace(&mut self.is_reported, true);
                 let was_unready = std::mem::take(&mut self.is_unready);
-                let is_primary = *self.is_primary.borrow_and_update();
-                let was_primary = std::mem::replace(&mut self.running.primary, is_primary);
-                if !was_reported
-                    || was_unready
-                    || was_primary != is_primary
-                    || self.is(|task| task.unconfirmed)
+                let primary::Role { is_primary, error } = self.role.borrow_and_update().clone();
+                let has_new_role =
+                    is_primary != self.running.primary || error != self.running.error;
+                self.running.primary = is_primary;
+                self.running.error = error;
+                if !was_reported || was_unready || has_new_role || self.is(|task| task.unconfirmed)
                 {
                     report(self.reports, self.running.clone());
                 }

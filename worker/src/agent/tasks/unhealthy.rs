@@ -15,7 +15,7 @@ pub(super) fn not_ready(last: Option<&Probe>) -> String {
     with_result("not ready", last)
 }
 
-fn with_result(what: &str, last: Option<&Probe>) -> String {
+pub(super) fn with_result(what: &str, last: Option<&Probe>) -> String {
     let Some(probe) = last else { return what.to_owned() };
     let said = probe.output.lines().map(str::trim).rfind(|line| !line.is_empty());
     let said = said.map(|line| line.chars().take(SAID_MAX).collect::<String>());
