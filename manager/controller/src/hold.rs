@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use weft_model::{
     Desired, Service, State, Task, TaskState,
-    object::{Slot, UpdateState, UpdateStatus},
-    spec::RestartCondition,
+    object::{Cause, Slot, UpdateState, UpdateStatus},
+    spec::{RestartCondition, UpdateConfig},
     stack::{self, Condition},
 };
 
@@ -109,6 +109,23 @@ pub(crate) fn holds(state: &State, service: &Service, slot: Slot) -> bool {
     service.is_paused()
         || awaited(state, service).is_some()
         || canaries(service).is_some_and(is_beyond)
+        || recovers(state, service, slot)
+}
+
+/// Returns whether a member of a database has failed while it waited for its turn, and does not serve
+/// again yet. It returns with the spec that it had, because the new one may not work.
+fn recovers(state: &State, service: &Service, slot: Slot) -> bool {
+    let Some(update) = service.release_on_trial().filter(|_| service.has_members()) else {
+        return false;
+    };
+    let own = || state.tasks_of(service.id).filter(|task| task.slot == slot);
+    let was_interrupted = |task: &Task| {
+        task.cause().is_some_and(|cause| cause != Cause::Stopped)
+            && task.status.since >= update.started
+            && restart::run_time(task, state.now()) >= Some(UpdateConfig::MONITOR)
+    };
+    own().all(|task| !task.is_ready() && task.spec_version != service.spec_version)
+        && own().any(|task| was_interrupted(task))
 }
 
 fn canaries(service: &Service) -> Option<usize> {

@@ -318,7 +318,7 @@ impl Member<'_> {
             Some(task) if task.stuck.as_ref().is_some_and(|stuck| !stuck.hint.is_empty()) => {
                 lasting("is pending")
             }
-            Some(task) if is_updated && !is_current(self.service, task) => {
+            Some(task) if is_updated && !slots::may_stay(state, self.service, task) => {
                 Absence::Passing("restarts")
             }
             Some(task) if task.status.unready => lasting("is not ready"),

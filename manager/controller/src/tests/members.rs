@@ -337,3 +337,17 @@ fn release_that_leaves_no_primary_fails() {
     world.update(renew);
     assert_eq!(outcome(&mut world), UpdateState::Paused);
 }
+
+#[test]
+fn member_that_crashes_before_its_turn_returns_with_its_release() {
+    let mut world = World::running(3, 3, by_slot);
+    world.set_node(3, NodeState::Down);
+    world.update(renew);
+    world.fewest_serving();
+    world.report(node_id(1), &world.live()[0], TaskState::Failed);
+    world.fewest_serving();
+    assert!(world.outline().starts_with("1:old@n1 2:old@n2 "), "{}", world.outline());
+    world.set_node(3, NodeState::Ready);
+    assert_eq!(world.fewest_serving(), 2);
+    assert_eq!(world.outline(), "1:new@n1 2:new@n2 3:new@n3");
+}
