@@ -186,9 +186,9 @@ pub struct TaskStatus {
     /// passes again.
     #[serde(default, skip_serializing_if = "is_default")]
     pub unready: bool,
-    /// Revision of the state since which the task passes its [`Task::primary_check`].
+    /// Time since which the task is known to pass its [`Task::primary_check`].
     #[serde(default, skip_serializing_if = "is_default")]
-    pub primary_since: Option<u64>,
+    pub primary_since: Option<Time>,
 }
 
 /// Progress of a task that keeps its connections for a while before it stops.

@@ -68,6 +68,7 @@ impl State {
             .chain([&mut it.start_at])
             .chain(&mut it.ran_since)
             .chain(&mut it.stops_by)
+            .chain(&mut it.status.primary_since)
             .chain(it.stuck.as_mut().map(|stuck| &mut stuck.since)));
         each!(it in services: it.update.iter_mut()
             .flat_map(|update| update.completed.iter_mut().chain([&mut update.started]))

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{Referent, State};
 use crate::{
-    object::{Node, Service, Task},
+    object::{Node, NodeState, Service, Task},
     spec::Availability,
     stack,
     task_state::TaskState,
@@ -73,11 +73,18 @@ impl State {
                 && !status.unready
                 && !status.unhealthy
         });
-        passing.min_by_key(|task| {
+        let passing = Vec::from_iter(passing);
+        let newest = passing.iter().filter_map(|task| task.status.primary_since).max();
+        // The restart of a daemon changes nothing, unless another task begins to pass meanwhile.
+        let is_trusted = |node: &Node| {
+            let restarts = node.is_stopped() || node.state == NodeState::Unknown;
+            node.in_touch() || (restarts && newest <= Some(node.since))
+        };
+        passing.into_iter().min_by_key(|task| {
             let node = task.node.and_then(|id| self.node(id));
             let is_seen = !task.unconfirmed
                 && node.is_some_and(|node| {
-                    node.in_touch() && !node.description.health.paused_tasks.contains(&task.id)
+                    is_trusted(node) && !node.description.health.paused_tasks.contains(&task.id)
                 });
             (!is_seen, !task.is_live(), task.status.primary_since, task.slot, task.id)
         })

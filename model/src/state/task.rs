@@ -248,8 +248,9 @@ impl State {
         for report in reports {
             let own = self.task(report.task).filter(|task| task.node == Some(node));
             let Some(task) = own else { continue };
-            let primary_since =
-                report.primary.then(|| task.status.primary_since.unwrap_or(self.revision));
+            // A task whose node was down does not win the connections back by its age.
+            let known = task.status.primary_since.filter(|_| !task.unconfirmed);
+            let primary_since = report.primary.then(|| known.unwrap_or(self.now));
             if report.state > task.status.state && report.state > TaskState::Assigned {
                 let now = self.now;
                 self.change_task(report.task, |task| {

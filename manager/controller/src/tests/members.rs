@@ -161,6 +161,7 @@ fn first_primary_stays_until_its_node_is_silent_and_another_passes() {
     world.set_node(2, NodeState::Silent);
     assert_eq!(world.state.is_primary(&first), Some(true));
     world.set_node(2, NodeState::Ready);
+    world.pass(1);
     let second = world.promote("s1");
     assert_eq!(world.state.is_primary(&second), Some(false));
     world.set_node(2, NodeState::Silent);

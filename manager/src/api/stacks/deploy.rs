@@ -313,7 +313,12 @@ impl Draft {
             change.fields = plan::changes(&self.state, &present.spec, spec);
             change.undone = by_hand::undone(&self.state, &present.spec, spec, &change.fields);
             let is_scheduled = spec.schedule.is_some() || present.spec.schedule.is_some();
-            if !is_scheduled && !spec.makes_same_tasks(&present.spec) {
+            // Running tasks get a changed check.
+            let mut compared = std::sync::Arc::clone(spec);
+            std::sync::Arc::make_mut(&mut compared)
+                .primary_check
+                .clone_from(&present.spec.primary_check);
+            if !is_scheduled && !compared.makes_same_tasks(&present.spec) {
                 change.note = "replaces its tasks".to_owned();
             }
         }
