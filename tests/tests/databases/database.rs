@@ -1,4 +1,4 @@
-//! What the test must know of each database beyond its guide.
+//! The services, names and checks by which the soak drives each database.
 
 pub struct Database {
     pub name: &'static str,
