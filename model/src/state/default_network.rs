@@ -12,11 +12,12 @@ use crate::{
     spec::{DefaultNetwork, NetworkSpec, ServiceSpec},
 };
 
-const LEVEL: Level = 4;
+const LEVEL: Level = NetworkSpec::DEFAULT_LEVEL;
 
 impl NetworkSpec {
     /// Name of the default network. Users cannot give it to another one.
     pub const DEFAULT: &str = "default";
+    pub const DEFAULT_LEVEL: Level = 4;
 
     pub fn is_default(&self) -> bool {
         self.name == Self::DEFAULT
@@ -55,9 +56,19 @@ impl State {
             }
             Some(DefaultNetwork::Declined) | None => spec.names_no_network(),
         };
-        if is_allowed && spec.default_network == DefaultNetwork::Unset && self.supports(LEVEL) {
+        if is_allowed
+            && spec.default_network == DefaultNetwork::Unset
+            && self.offers_default_network()
+        {
             spec.default_network = DefaultNetwork::Allowed;
         }
+    }
+
+    /// Nobody asks for the default network, so it must not end an upgraded cluster's way back to 0.4.0.
+    fn offers_default_network(&self) -> bool {
+        let founded = self.cluster().map(|cluster| cluster.founded);
+        let behaves_as = self.asked_compatibility().or(founded);
+        self.level() >= LEVEL || behaves_as >= Some(LEVEL) && self.supports(LEVEL)
     }
 
     fn has_way_out(&self, spec: &ServiceSpec) -> bool {

@@ -77,10 +77,14 @@ enum SecondWriters {
 }
 
 impl State {
+    /// Returns the level of the oldest release that a manager's setting `compatibility` names.
+    pub(super) fn asked_compatibility(&self) -> Option<crate::schema::Level> {
+        self.manager_nodes().filter_map(|node| node.description.compatibility).min()
+    }
+
     /// A manager's setting `compatibility` overrides the origin of the cluster.
     fn second_writers(&self) -> SecondWriters {
-        let asked = self.manager_nodes().filter_map(|node| node.description.compatibility).min();
-        match (asked, self.cluster().map_or(0, |cluster| cluster.founded)) {
+        match (self.asked_compatibility(), self.cluster().map_or(0, |cluster| cluster.founded)) {
             (Some(..=2), _) => SecondWriters::All,
             (Some(3), _) | (None, ..=3) => SecondWriters::Unlike,
             _ => SecondWriters::None,
