@@ -176,6 +176,9 @@ pub struct NodeItem {
     /// Endpoints with one of these [sites](EndpointItem::site) are near.
     #[serde(default, skip_serializing_if = "is_default")]
     pub sites: BTreeSet<Site>,
+    /// The services of the node's tasks that [stop in turn](Service::stops_in_turn).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub databases: BTreeSet<ServiceId>,
 }
 
 /// WireGuard keys of the receiving node.
@@ -483,6 +486,7 @@ impl State {
                 copies: self.copies_on(own),
                 relaying: self.relaying_item(own, &peers),
                 sites: self.sites(own),
+                databases: self.databases_on(node),
             };
             items.insert(Key::Node, Item::Node(item));
             self.add_networks(node, &mut items);

@@ -95,6 +95,7 @@ const ADVISORY: &[(&str, &str)] = &[
     ("ReachItem", "second"),
     ("MoveItem", "paths"),
     ("NodeItem", "copies"),
+    ("NodeItem", "databases"),
     ("ClusterItem", "no_vxlan"),
     ("EndpointItem", "other_subnets"),
     ("ClusterItem", "manager_ids"),

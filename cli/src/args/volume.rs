@@ -100,6 +100,9 @@ pub struct VolumeBackupArgs {
     /// Stop the containers that write to the volume and start them again, instead of pausing them
     #[arg(long)]
     pub stop: bool,
+    /// With --stop: stop a member of a database even if another one may be missing
+    #[arg(long, requires = "stop")]
+    pub force: bool,
     /// Pause nothing and need no space on the node; files that change may be inconsistent
     #[arg(long, conflicts_with = "stop")]
     pub live: bool,

@@ -53,7 +53,12 @@ pub(super) async fn backup(
     };
     let is_tar = path.and_then(Path::extension).is_some_and(|it| it.eq_ignore_ascii_case("tar"));
     let uncompressed = args.no_compress || is_tar;
-    let request = v1::BackupVolumeRequest { name: name.clone(), mode: mode.into(), uncompressed };
+    let request = v1::BackupVolumeRequest {
+        name: name.clone(),
+        mode: mode.into(),
+        uncompressed,
+        force: args.force,
+    };
     print_notices(path.and_then(|it| file::misleading_name(it, uncompressed)).as_slice(), context)?;
     // First, so that nothing is paused for a file that cannot be written.
     let create =

@@ -59,7 +59,8 @@ enum Absence {
 /// If it serves, and as many other members are missing as its service updates at once.
 pub fn check_stop(state: &State, task: &Task, now: Time) -> Result<(), Wait> {
     let service = state.service(task.service).filter(|service| service.has_members());
-    let Some(service) = service.filter(|service| task.is_ready() && budget(service) < usize::MAX)
+    let Some(service) =
+        service.filter(|service| task.is_ready() && service.missing_allowed() < usize::MAX)
     else {
         return Ok(());
     };
@@ -67,7 +68,7 @@ pub fn check_stop(state: &State, task: &Task, now: Time) -> Result<(), Wait> {
     for member in all(state, service).iter().filter(|member| !member.has(task)) {
         missing.extend(member.absence(state, task, now).map(|absence| (member.name(), absence)));
     }
-    if missing.len() < budget(service) {
+    if missing.len() < service.missing_allowed() {
         return Ok(());
     }
     let mut texts = Vec::new();
@@ -89,7 +90,7 @@ pub fn check_stop(state: &State, task: &Task, now: Time) -> Result<(), Wait> {
     }
     texts.truncate(NAMED_MAX);
     let reason = format!("{} is not stopped while {}", task.name(), texts.join(", and "));
-    let hint = if lasting < budget(service) {
+    let hint = if lasting < service.missing_allowed() {
         String::new()
     } else if let Some(failed) = state.fellows(service).find(|fellow| fellow.is_paused()) {
         match stack::name(&failed.spec.labels) {
@@ -103,15 +104,6 @@ pub fn check_stop(state: &State, task: &Task, now: Time) -> Result<(), Wait> {
         format!("bring the missing members back; {}", override_hint(service, lasting + 1))
     };
     Err(Wait { obstacle: Obstacle { reason, hint }, until: times.into_iter().min() })
-}
-
-/// Returns the number of members that may be missing after a voluntary stop.
-fn budget(service: &Service) -> usize {
-    // The override must also work during a rollback that has settings of its own.
-    match [service.update_config().parallelism, service.spec.update.parallelism] {
-        [0, _] | [_, 0] => usize::MAX,
-        [current, usual] => current.max(usual) as usize,
-    }
 }
 
 fn override_hint(service: &Service, missing: usize) -> String {

@@ -1,9 +1,10 @@
 //! Services that form one database.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use super::{Referent, State};
 use crate::{
+    NodeId, ServiceId,
     object::{Node, NodeState, Service, Task},
     spec::Availability,
     stack,
@@ -34,6 +35,21 @@ impl Service {
         self.specs_in_use().any(|spec| spec.has_members())
     }
 
+    /// Returns the number of members that may be missing after a voluntary stop.
+    pub fn missing_allowed(&self) -> usize {
+        // The override must also work during a rollback that has settings of its own.
+        match [self.update_config().parallelism, self.spec.update.parallelism] {
+            [0, _] | [_, 0] => usize::MAX,
+            [current, usual] => current.max(usual) as usize,
+        }
+    }
+
+    /// Returns whether the stop of a task may have to wait for other members.
+    pub fn stops_in_turn(&self) -> bool {
+        let is_alone = self.database().is_none() && self.spec.mode.replicas() == Some(1);
+        self.has_members() && !is_alone && self.missing_allowed() < usize::MAX
+    }
+
     /// Returns the name of the database that the service forms with others.
     pub(super) fn database(&self) -> Option<&str> {
         self.specs_in_use()
@@ -44,6 +60,11 @@ impl Service {
 }
 
 impl State {
+    pub(crate) fn databases_on(&self, node: NodeId) -> BTreeSet<ServiceId> {
+        let services = self.tasks_on(node).filter_map(|task| self.service(task.service));
+        services.filter(|service| service.stops_in_turn()).map(|service| service.id).collect()
+    }
+
     /// Returns the other services that are members of the same database.
     pub fn fellows<'a>(&'a self, service: &'a Service) -> impl Iterator<Item = &'a Arc<Service>> {
         let own = service.database();

@@ -190,6 +190,7 @@ mod tests {
             number: 7,
             tunnel: Some(TunnelItem { generations: vec![2, 1] }),
             copies: [].into(),
+            databases: [].into(),
             relaying: None,
             volumes: Default::default(),
             sites: Default::default(),

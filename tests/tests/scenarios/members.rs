@@ -69,6 +69,20 @@ fn members_wait_for_each_other_keep_their_addresses_and_are_spread_again() {
 }
 
 #[test]
+fn backup_stops_no_member_while_the_managers_are_away() {
+    let lab = database("unasked", 1, &[]);
+    lab.serve("wiki", &["--mount", "src=pages,dst=/data", "--constraint", "node.hostname==n2"]);
+    lab.host(1).lose_power();
+    let backup = |args: &str| shell(&lab, 2, &format!("weft volume backup --stop {args}"));
+    // Each of them waits ten seconds for the managers.
+    std::thread::scope(|scope| {
+        scope.spawn(|| backup("-o pages.tar pages").warns(&["could not be asked"]));
+        backup("-o data.tar data2").refused(1, &["db.2 is not stopped", "--force"]);
+    });
+    backup("--force -o data.tar data2").warns(&["could not be asked", "db.2 was stopped"]);
+}
+
+#[test]
 fn alias_and_port_follow_the_primary_and_end_the_connections_to_the_former_one() {
     let flags =
         ["-p", "8080:80", "--primary-alias", "writer", "--primary-cmd", "test -e /data/leads"];

@@ -187,6 +187,7 @@ mod tests {
             number: 1,
             tunnel: Some(TunnelItem { generations: generations.to_vec() }),
             copies: [].into(),
+            databases: [].into(),
             relaying: None,
             volumes: Default::default(),
             sites: Default::default(),

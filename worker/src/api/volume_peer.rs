@@ -169,6 +169,7 @@ mod tests {
             tunnel: None,
             volumes: ["data", "logs"].map(|name| (name.to_owned(), mark)).into(),
             copies: [].into(),
+            databases: [].into(),
             relaying: None,
             sites: [].into(),
         };

@@ -7,7 +7,7 @@ use weft_model::{
     spec::{UpdateConfig, UpdateOrder},
 };
 
-use super::{all, budget, check_stop, override_hint};
+use super::{all, check_stop, override_hint};
 use crate::{
     slots::{is_in_touch, must_move, node_of, serves},
     volumes::{self, Obstacle},
@@ -47,7 +47,7 @@ fn too_many(state: &State, service: &Service, node: &Node) -> Option<Obstacle> {
     let here = members.iter().filter(|member| member.tasks.iter().any(is_here)).count();
     let left = members.iter().filter(|member| member.tasks.iter().any(is_elsewhere)).count();
     let missing = members.len() - left;
-    if here < 2 || missing <= budget(service) || left > missing {
+    if here < 2 || missing <= service.missing_allowed() || left > missing {
         return None;
     }
     let name = &service.spec.name;

@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use tokio::sync::mpsc;
-use tonic::Status;
+use tonic::{Code, Status};
+use weft_proto::convert::status::hinted;
 use weft_proto::v1::{self, BackupMode, backup_volume_response::Part};
 use weft_worker_runtime::volumes::{self, Scratch, Volume, Volumes};
 use weft_worker_runtime::{Suspended, events};
@@ -29,6 +30,7 @@ pub(super) struct Backup {
     sources: Sources,
     volume: Volume,
     mode: BackupMode,
+    force: bool,
     compression: Compression,
     client: Sender,
     progress: Progress,
@@ -43,7 +45,7 @@ impl Backup {
         request: v1::BackupVolumeRequest,
         client: Sender,
     ) -> Result<Self, Status> {
-        let v1::BackupVolumeRequest { name, mode, uncompressed } = request;
+        let v1::BackupVolumeRequest { name, mode, uncompressed, force } = request;
         let mode = mode.try_into().map_err(|_| Status::invalid_argument("unknown mode"))?;
         let get = move |volumes: &Volumes| {
             volumes.get(&name).and_then(|volume| volume.check_local().map(|()| volume))
@@ -52,6 +54,7 @@ impl Backup {
             sources: sources.clone(),
             volume: on_volumes(sources, get).await?,
             mode,
+            force,
             compression: if uncompressed { Compression::None } else { Compression::Zstd },
             client,
             progress: Progress::default(),
@@ -121,6 +124,14 @@ impl Backup {
         while !self.client.is_closed() {
             match users::claim_stop(&self.sources, &self.volume.name).await {
                 Ok(None) => return Ok(()),
+                Ok(Some(wait)) if self.force => {
+                    tracing::warn!(
+                        volume = self.volume.name,
+                        reason = wait.reason,
+                        "a backup stops a member by force"
+                    );
+                    return Ok(());
+                }
                 Ok(Some(wait)) if wait.hint.is_empty() => {
                     tracing::debug!(
                         volume = self.volume.name,
@@ -131,23 +142,35 @@ impl Backup {
                 }
                 Ok(Some(wait)) => {
                     let hint = format!("leave out --stop; or {}", wait.hint);
-                    return Err(weft_proto::convert::status::hinted(
-                        tonic::Code::FailedPrecondition,
-                        wait.reason,
-                        Some(&hint),
-                    ));
+                    return Err(hinted(Code::FailedPrecondition, wait.reason, Some(&hint)));
                 }
-                // A broken cluster is a reason for a backup.
-                Err(status) => {
-                    self.summary.notices.push(format!(
-                        "the managers could not be asked before the stop: {}",
-                        status.message()
-                    ));
-                    return Ok(());
-                }
+                Err(status) => return self.decide_without_managers(&status).await,
             }
         }
         Err(Status::cancelled("the client has gone"))
+    }
+
+    /// A broken cluster is a reason for a backup, but also the time at which other members are missing.
+    async fn decide_without_managers(&mut self, failure: &Status) -> Result<(), Status> {
+        let unasked =
+            format!("the managers could not be asked before the stop: {}", failure.message());
+        // Managers before 0.5.0 know no members.
+        let is_guarded = !self.force && failure.code() != Code::Unimplemented;
+        if is_guarded && let Some(member) = users::member(&self.sources, &self.volume.name).await? {
+            tracing::info!(
+                volume = self.volume.name,
+                task = member.name,
+                "a backup stops no member without the managers"
+            );
+            let reason = format!(
+                "{} is not stopped, as another member may be missing: {unasked}",
+                member.name
+            );
+            let hint = "leave out --stop; or risk an outage, and add --force";
+            return Err(hinted(Code::FailedPrecondition, reason, Some(hint)));
+        }
+        self.summary.notices.push(unasked);
+        Ok(())
     }
 
     async fn copy_last_changes(&mut self, mut mirror: Mirror) -> Result<(), Status> {

@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::task::JoinHandle;
 use tonic::Status;
+use weft_model::assignments::{Assignments, Item, Key};
 use weft_proto::v1::{self, binding_service_client::BindingServiceClient};
 use weft_worker_runtime::{Access, ContainerId, Found, Mount, Phase, labels};
 
@@ -63,6 +64,19 @@ pub(super) async fn claim_stop(
     };
     let answer = tokio::time::timeout(MANAGERS_WITHIN, leader.call_any(claim)).await;
     Ok(answer.map_err(|_| Status::deadline_exceeded("no answer"))??.into_inner().wait)
+}
+
+/// Returns a writer of the volume that is a member of a database, by the last assignments.
+pub(super) async fn member(sources: &Sources, volume: &str) -> Result<Option<User>, Status> {
+    let users = of(sources, volume).await?;
+    let assigned = sources.assigned.borrow();
+    Ok(users.into_iter().find(|user| user.writes && is_member(&assigned.1, user)))
+}
+
+fn is_member(assignments: &Assignments, user: &User) -> bool {
+    let Ok(id) = user.id.as_str().parse() else { return false };
+    let Some(Item::Task(task)) = assignments.items.get(&Key::Task(id)) else { return false };
+    matches!(assignments.items.get(&Key::Node), Some(Item::Node(node)) if node.databases.contains(&task.service))
 }
 
 pub(super) type Restart = JoinHandle<Result<(), Status>>;
