@@ -24,7 +24,7 @@ needs=(gcc:gcc make:make python3:python3)
   qemu-system-x86_64:qemu-system-x86 dpkg-deb:dpkg ovs-vsctl:openvswitch-switch mmdebstrap:mmdebstrap
   git:git ssh:openssh-client dbus-daemon:dbus dhcpcd:dhcpcd-base ctr:containerd dockerd:docker.io
   qemu-img:qemu-utils depmod:kmod curl:curl mke2fs:e2fsprogs docker-compose:docker-compose buildah:buildah
-  keepalived:keepalived tshark:tshark
+  keepalived:keepalived tshark:tshark slirp4netns:slirp4netns sfdisk:fdisk
 )
 # Ubuntu has Chromium only as a snap, which cannot run in the lab.
 if [ "$what" = lab ] && grep -qx ID=debian /etc/os-release; then needs+=(chromium:chromium chromedriver:chromium-driver); fi

@@ -32,6 +32,7 @@ pub use keys::{FILE as STACK_FILE, PAIRS};
 pub use load::{Options, Project, load, load_as, load_compose, variables};
 pub use node::{Diagnostic, Node, Result};
 pub use schema::Shape;
+pub use short::wrap;
 
 /// Top-level key of a file whose objects belong to no stack, and keep their names.
 pub const STANDALONE: &str = "x-weft-standalone";

@@ -12,7 +12,7 @@ fn object(node: &Node, pairs: &[(&str, &str)]) -> Value {
 }
 
 /// Makes a scalar the value of each of `keys`.
-pub(crate) fn wrap(node: &mut Node, keys: &[&str]) -> Result<()> {
+pub fn wrap(node: &mut Node, keys: &[&str]) -> Result<()> {
     if node.is_scalar() {
         let pairs: Vec<_> = keys.iter().map(|key| (*key, node.text())).collect();
         node.value = object(node, &pairs);

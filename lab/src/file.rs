@@ -20,10 +20,7 @@ pub use nodes::check_program;
 
 /// Flags as a mapping: a value, or a list for a repeated flag.
 const FLAGS: Shape = Named(&List(&Text));
-const OUTSIDE: Shape = Refused(
-    "a lab has no route outside, which would change the machine's own firewall; \
-     bring images in with `images`",
-);
+const OUTSIDE: Shape = Refused("write `internet: true` at the top of the file");
 pub const FILE: Shape = Object(&[
     ("name", Text),
     ("sites", Named(&sites::SITE)),
@@ -31,7 +28,8 @@ pub const FILE: Shape = Object(&[
     ("cluster", FLAGS),
     ("images", List(&Text)),
     ("stacks", Named(&Shape::File)),
-    ("internet outside", OUTSIDE),
+    ("internet", Shape::Boolean),
+    ("outside", OUTSIDE),
 ]);
 /// Longest name of a lab, site or node. A socket's path must have room for that of a node.
 const NAME_MAX: usize = 63;
@@ -79,7 +77,8 @@ pub fn read(options: &Options<'_>, warnings: &mut Vec<Diagnostic>) -> Result<Lab
     let nodes = nodes::read(&root, &mut sites, &mut unchecked)?;
     let own = ["advertise-addr", "public-addr", "listen-addr", "host", "node"];
     let cluster = flags(&root, "cluster", "cluster init", &own, &mut unchecked)?;
-    let mut plan = Plan { sites, nodes, cluster, cuts: Vec::new() };
+    let mut plan =
+        Plan { sites, nodes, cluster, cuts: Vec::new(), internet: root.flag("internet") };
     sites::check_subnets(&root, &plan.sites)?;
     cards::read(&root, &mut plan)?;
     nodes::settle(&root, &mut plan)?;

@@ -20,6 +20,7 @@ pub mod file;
 mod guardian;
 pub mod helper;
 mod images;
+mod internet;
 mod lab;
 mod line;
 mod mounts;

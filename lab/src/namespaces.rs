@@ -104,11 +104,7 @@ impl Namespaces {
     /// Returns a command that will run in these namespaces and other cgroups, in a session of its
     /// own, and without the variables and descriptors of this process.
     pub(crate) fn detached(&self, cgroups: &Cgroups, argv: &[impl AsRef<OsStr>]) -> Command {
-        let entry = Entry::new(Some(self.pid), cgroups, Path::new("/"));
-        let mut command = Entry { is_detached: true, ..entry }.command(&self.helper, argv);
-        command.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
-        command.stdin(Stdio::null());
-        command
+        Entry::new(Some(self.pid), cgroups, Path::new("/")).detached(&self.helper, argv)
     }
 }
 
@@ -117,11 +113,23 @@ pub(crate) fn in_cgroups(helper: &Helper, cgroups: &Cgroups, argv: &[OsString]) 
     Entry::new(None, cgroups, Path::new(".")).command(helper, argv)
 }
 
+/// Like [`Namespaces::detached`], in the namespaces of the machine itself.
+pub(crate) fn detached_on_machine(helper: &Helper, cgroups: &Cgroups, argv: &[&str]) -> Command {
+    Entry::new(None, cgroups, Path::new("/")).detached(helper, argv)
+}
+
 impl Entry {
     fn new(pid: Option<u32>, cgroups: &Cgroups, dir: &Path) -> Self {
         // JSON has no room for other paths.
         let dir = dir.to_str().unwrap_or("/").into();
         Self { pid, cgroups: cgroups.dirs().to_vec(), dir, is_detached: false }
+    }
+
+    fn detached(self, helper: &Helper, argv: &[impl AsRef<OsStr>]) -> Command {
+        let mut command = Self { is_detached: true, ..self }.command(helper, argv);
+        command.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
+        command.stdin(Stdio::null());
+        command
     }
 
     fn command(&self, helper: &Helper, argv: &[impl AsRef<OsStr>]) -> Command {

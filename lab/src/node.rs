@@ -268,7 +268,12 @@ impl Node<'_> {
             ("hostname", format!("{name}\n")),
             ("hosts", self.hosts()),
             ("machine-id", format!("{:032x}\n", self.plan.number)),
-            ("resolv.conf", String::new()),
+            (
+                "resolv.conf",
+                self.name_server()
+                    .map(|server| format!("nameserver {server}\n"))
+                    .unwrap_or_default(),
+            ),
         ];
         let bind = |from: &Path, to: &Path| Mount::Bind { from: from.into(), to: to.into() };
         let mut mounts = vec![Mount::Links];
@@ -283,6 +288,10 @@ impl Node<'_> {
             mounts.push(bind(&own, &Path::new("/etc").join(file)));
         }
         Ok(Setup { hostname: Some(name.clone()), mounts, dir: None })
+    }
+
+    fn name_server(&self) -> Option<std::net::Ipv4Addr> {
+        (self.lab.plan.internet && self.plan.ip != Ip::V6).then_some(crate::internet::NAME_SERVER)
     }
 
     /// Returns the text of the node's /etc/hosts.

@@ -17,6 +17,8 @@ use crate::{nat::Nat, segment::ipv6, site::Layout, vm::Vm};
 pub const SWITCH: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(198, 18, 0, 254), 24);
 /// Most sites and most nodes of a lab: their numbers are the last byte of an address.
 pub const MAX: usize = 250;
+/// The MTU of the lab's bridges and routers.
+pub(crate) const MTU: u32 = 1500;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Plan {
@@ -26,6 +28,9 @@ pub struct Plan {
     pub cluster: Vec<String>,
     #[serde(default)]
     pub cuts: Vec<Cut>,
+    /// Whether the nodes reach what the lab's machine reaches.
+    #[serde(default)]
+    pub internet: bool,
 }
 
 /// One direction of a cut between two nodes.

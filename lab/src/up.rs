@@ -8,7 +8,7 @@ use crate::{
     error::{Error, Result},
     file::LabFile,
     guardian::Guardian,
-    images,
+    images, internet,
     lab::Lab,
     line,
     node::cards::map_nodes,
@@ -81,6 +81,9 @@ fn build(lab: &Lab, file: &LabFile) -> Result<Vec<String>> {
     lab.cgroups.clone().create()?;
     let switch = lab.create_switch()?;
     switch.route()?;
+    if lab.plan.internet {
+        internet::connect(lab, switch)?;
+    }
     if lab.plan.nodes.iter().any(|node| node.ip != Ip::V4) {
         switch.route6(0)?;
     }

@@ -4,8 +4,11 @@
 //! and `initramfs` build. `lab_disk` adds what belongs to one node, and `guest` has the scripts that
 //! boot it. On the host, `supervisor` runs `qemu` and takes the place of the node's daemon. It is
 //! connected by `link` to the `agent` in the VM. A command goes from `exec` to a `session`.
+//! With `cloud`, a VM boots from the user's own image instead.
 
 mod agent;
+mod cards;
+mod cloud;
 mod debian;
 mod exec;
 mod frame;
@@ -33,8 +36,10 @@ use std::{
 
 use weft_docker_types::text::escape::one_line;
 
+pub(crate) use cards::{Address, Card};
+pub(crate) use cloud::Disk;
 pub(crate) use lab_disk::Guest;
-pub use spec::{Arch, Kernel, Recipe, Release, System, Vm};
+pub use spec::{Arch, CloudImage, Image, Kernel, Recipe, Release, System, Vm};
 
 use crate::error::{About as _, Error, Result};
 use qemu::Machine;
@@ -58,9 +63,11 @@ pub(crate) fn prepare(vms: &[(&str, &Vm, &Path)]) -> Result {
     let mut tools = Vec::new();
     for (node, vm, program) in vms {
         program::check(node, vm, program)?;
-        tools.push(Tool::qemu(vm.image.arch));
+        tools.push(Tool::qemu(vm.image.arch()));
         tools.extend([tool::QEMU_IMG, tool::MKE2FS, tool::SETPRIV, tool::LDD, tool::CP]);
-        if !image::directory(&vm.image)?.exists() {
+        if let Some(recipe) = vm.image.recipe()
+            && !image::directory(recipe)?.exists()
+        {
             tools.extend(image::BUILD_TOOLS);
         }
     }
@@ -71,7 +78,9 @@ pub(crate) fn prepare(vms: &[(&str, &Vm, &Path)]) -> Result {
         return Err(Error::new("the lab's VMs", why).hint("reduce `memory`, or the number of VMs"));
     }
     let mut progress = |step: &str| drop(writeln!(io::stderr(), "{step}"));
-    vms.iter().try_for_each(|(_, vm, _)| image::ensure(&vm.image, &mut progress))
+    vms.iter()
+        .filter_map(|(_, vm, _)| vm.image.recipe())
+        .try_for_each(|recipe| image::ensure(recipe, &mut progress))
 }
 
 fn available_mib() -> Option<u64> {
@@ -81,24 +90,43 @@ fn available_mib() -> Option<u64> {
 }
 
 /// Writes the files for a boot to the node's directory, and returns the argument of [`SUPERVISE`].
-pub(crate) fn equip(dir: &Path, guest: &Guest<'_>, tap: &str, mac: String) -> Result<String> {
-    let (vm, link) = (guest.vm, dir.join(qemu::IMAGE));
+pub(crate) fn equip(dir: &Path, guest: &Guest<'_>) -> Result<String> {
+    let vm = guest.vm;
     program::check(guest.name, vm, guest.program)?;
     let is_new = !dir.join(qemu::DISK).exists();
-    if is_new {
+    match &vm.image {
+        Image::Debian(recipe) => use_cached_image(dir, guest.name, recipe)?,
+        Image::Cloud(image) if is_new => {
+            cloud::write_seed(dir, guest)?;
+            cloud::create_disk(dir, &image.file)?;
+        }
+        Image::Cloud(image) => cloud::check_unchanged(dir, guest.name, &image.file)?,
+    }
+    lab_disk::write(dir, guest, if is_new { &vm.files } else { &[] })?;
+    let machine = Machine {
+        image: vm.image.clone(),
+        memory_mib: vm.memory_mib,
+        cpus: vm.cpus,
+        cards: guest.cards.clone(),
+    };
+    serde_json::to_string(&machine).about("a VM")
+}
+
+/// Creates the node's disk on top of an image of the cache, unless it exists.
+fn use_cached_image(dir: &Path, node: &str, recipe: &Recipe) -> Result {
+    let link = dir.join(qemu::IMAGE);
+    if !dir.join(qemu::DISK).exists() {
         let _ = fs::remove_file(&link);
-        symlink(image::directory(&vm.image)?, &link).about(link.display())?;
+        symlink(image::directory(recipe)?, &link).about(link.display())?;
         let mut create = tool::QEMU_IMG.command();
         create.args(["create", "-q", "-f", "qcow2", "-F", "raw", "-b"]).current_dir(dir);
         create.args([&format!("{}/{}", qemu::IMAGE, image::DISK), qemu::DISK]);
         tool::run(&mut create, "cannot create the disk of a VM")?;
     } else if !link.exists() {
-        let error = Error::new(format!("node {}", guest.name), "its image has left the cache");
+        let error = Error::new(format!("node {node}"), "its image has left the cache");
         return Err(error.hint("remove the lab, and create it again"));
     }
-    lab_disk::write(dir, guest, if is_new { &vm.files } else { &[] })?;
-    let (arch, memory_mib, cpus) = (vm.image.arch, vm.memory_mib, vm.cpus);
-    serde_json::to_string(&Machine { arch, memory_mib, cpus, tap: tap.into(), mac }).about("a VM")
+    Ok(())
 }
 
 /// Waits until a VM whose supervisor listens has booted, and its daemon has started or ended.
@@ -113,7 +141,10 @@ pub(crate) fn wait(what: &str, dir: &Path, vm: &Vm) -> Result<String> {
         for line in &lines[lines.len().saturating_sub(TAIL)..] {
             let _ = writeln!(io::stderr(), "{}", one_line(line.trim_end()));
         }
-        Error::new(what, "the VM did not boot").hint("the end of its console is above")
+        Error::new(what, "the VM did not boot").hint(match vm.image {
+    Image::Debian(_) => "the end of its console is above",
+    Image::Cloud(_) => "the end of its console is above; the image needs cloud-init and systemd, and `firmware` if it boots only with UEFI",
+})
     })
 }
 

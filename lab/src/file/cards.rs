@@ -7,11 +7,8 @@ use weft_compose::{Node, Result};
 use super::{in_order, value};
 use crate::{
     nat::Nat,
-    plan::{Ip, NodePlan, Plan, Role},
+    plan::{Ip, MTU, NodePlan, Plan, Role},
 };
-
-/// The MTU of the lab's bridges and routers.
-const MTU: u32 = 1500;
 
 /// Completes the nodes of a plan, whose first cards have their addresses.
 pub(super) fn read(root: &Node, plan: &mut Plan) -> Result<()> {
@@ -34,12 +31,6 @@ pub(super) fn read(root: &Node, plan: &mut Plan) -> Result<()> {
 
 fn check(place: &Node, node: &NodePlan, plan: &Plan) -> Result<()> {
     let ip = place.get("ip").filter(|_| node.ip != Ip::V4);
-    if let Some(key) = ip.or(place.get("mtu")).or(place.get("second_card"))
-        && node.vm.is_some()
-    {
-        let why = "a VM has one card, with IPv4 and the default MTU";
-        return Err(key.diagnostic(why).hint("remove this key, or `vm`"));
-    }
     let Some(ip) = ip else { return Ok(()) };
     let nat = plan.site_of(node).nat;
     if nat != Nat::Open {

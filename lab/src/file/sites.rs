@@ -122,6 +122,9 @@ pub(super) fn check_subnets(root: &Node, sites: &[SitePlan]) -> Result<()> {
         let node = root.get("sites").and_then(|all| all.get(&site.name)?.get("subnet"));
         let Some(node) = node else { continue };
         let mut taken = vec![(SWITCH.trunc(), "the network between the sites".to_owned())];
+        if root.flag("internet") {
+            taken.push((crate::internet::SUBNET, "the network of `internet`".to_owned()));
+        }
         if site.nat == Nat::Double || !site.nat.translates() {
             taken.push((CARRIER.trunc(), "the network between two routers".to_owned()));
         }

@@ -1,10 +1,19 @@
 //! The keys of a node that is a VM.
 
-use weft_compose::{Node, Result};
+use weft_compose::{
+    Node, Result,
+    Shape::{self, File, Object, Short, Text},
+    wrap,
+};
 use weft_docker_types::values;
 
 use super::value;
-use crate::vm::{Arch, Kernel, Recipe, System, Vm};
+use crate::vm::{Arch, CloudImage, Disk, Image, Kernel, Recipe, System, Vm};
+
+pub(super) const VM: Shape = Short(
+    |node, _| wrap(node, &["system"]),
+    &Object(&[("system", Text), ("image firmware", File)]),
+);
 
 const KEYS: [&str; 8] =
     ["memory", "cpus", "arch", "kernel", "kernel_file", "packages", "files", "bare"];
@@ -14,19 +23,18 @@ const LEAST_MIB: u64 = 192;
 const MOST_CPUS: u32 = 64;
 
 pub(super) fn read(node: &Node) -> Result<Option<Vm>> {
-    let names = Vec::from_iter(System::all().map(|system| system.to_string())).join(", ");
-    let Some(system) = value(node, "vm", system, &format!("use one of {names}"))? else {
+    let Some(vm) = node.get("vm") else {
         return match KEYS.iter().find_map(|key| node.get(key)) {
             Some(key) => Err(key.diagnostic("only a VM has this").hint("add `vm: debian-13`")),
             None => Ok(None),
         };
     };
-    let arch = arch(node, system)?;
-    let packages = node.items_of("packages").iter().map(|item| item.parse(package));
-    let hint = "use a list such as [curl, tcpdump]";
-    let packages = packages.collect::<Result<_>>().map_err(|error| error.hint(hint))?;
+    let image = match vm.get("image") {
+        Some(file) => Image::Cloud(cloud_image(node, vm, file)?),
+        None => Image::Debian(recipe(node, vm)?),
+    };
     Ok(Some(Vm {
-        image: Recipe { system, arch, kernel: kernel(node, arch)?, packages },
+        image,
         memory_mib: value(node, "memory", memory, "use a size such as 512m or 2g")?
             .unwrap_or(MEMORY_MIB),
         cpus: value(node, "cpus", cpus, "use a number such as 2")?.unwrap_or(1),
@@ -35,19 +43,56 @@ pub(super) fn read(node: &Node) -> Result<Option<Vm>> {
     }))
 }
 
+fn recipe(node: &Node, vm: &Node) -> Result<Recipe> {
+    let names = Vec::from_iter(System::all().map(|system| system.to_string())).join(", ");
+    let hint = format!("use one of {names}; or a cloud image: `vm: {{image: FILE}}`");
+    let Some(system) = value(vm, "system", system, &hint)?.filter(|_| vm.get("firmware").is_none())
+    else {
+        return Err(vm.diagnostic("needs an `image`").hint(hint));
+    };
+    let arch = arch(node);
+    if let Some(place) = node.get("arch").filter(|_| arch != Arch::HOST && !system.minimal) {
+        let why = format!("this machine cannot install packages for {}", arch.name());
+        return Err(place.diagnostic(why).hint(format!("use `vm: {system}-minimal`")));
+    }
+    let packages = node.items_of("packages").iter().map(|item| item.parse(package));
+    let hint = "use a list such as [curl, tcpdump]";
+    let packages = packages.collect::<Result<_>>().map_err(|error| error.hint(hint))?;
+    Ok(Recipe { system, arch, kernel: kernel(node, arch)?, packages })
+}
+
+fn cloud_image(node: &Node, vm: &Node, place: &Node) -> Result<CloudImage> {
+    let of_debian = ["kernel", "kernel_file", "packages"].iter().find_map(|key| node.get(key));
+    if let Some(key) = of_debian.or(vm.get("system")) {
+        let hint = "remove this key; with `internet: true`, weft lab exec can install packages";
+        return Err(key.diagnostic("a cloud image has its own system").hint(hint));
+    }
+    let file = super::existing(place, place.text().into())?;
+    Disk::read(&file).map_err(|why| {
+        place.diagnostic(why).hint("unpack it, or convert it: qemu-img convert -O qcow2 FILE NEW")
+    })?;
+    let firmware =
+        vm.get("firmware").map(|place| super::existing(place, place.text().into())).transpose()?;
+    let arch = arch(node);
+    if arch == Arch::Arm64 && firmware.is_none() {
+        let hint =
+            "install qemu-efi-aarch64, and add `firmware: /usr/share/qemu-efi-aarch64/QEMU_EFI.fd`";
+        return Err(vm.diagnostic("arm64 boots only with UEFI").hint(hint));
+    }
+    Ok(CloudImage { file, arch, firmware })
+}
+
 fn system(text: &str) -> std::result::Result<System, String> {
     let found = System::all().find(|system| system.to_string().eq_ignore_ascii_case(text));
     found.ok_or_else(|| "no such system".to_owned())
 }
 
-fn arch(node: &Node, system: System) -> Result<Arch> {
-    let Some(place) = node.get("arch") else { return Ok(Arch::HOST) };
-    let arch = if matches!(place.text(), "arm64" | "aarch64") { Arch::Arm64 } else { Arch::Amd64 };
-    if arch != Arch::HOST && !system.minimal {
-        let why = format!("this machine cannot install packages for {}", arch.name());
-        return Err(place.diagnostic(why).hint(format!("use `vm: {system}-minimal`")));
+fn arch(node: &Node) -> Arch {
+    match node.text_of("arch") {
+        "" => Arch::HOST,
+        "arm64" | "aarch64" => Arch::Arm64,
+        _ => Arch::Amd64,
     }
-    Ok(arch)
 }
 
 fn kernel(node: &Node, arch: Arch) -> Result<Kernel> {

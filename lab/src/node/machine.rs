@@ -3,14 +3,15 @@
 
 use std::{ffi::OsString, fs, path::Path, process::Command};
 
-use ipnet::Ipv4Net;
+use ipnet::IpNet;
 
 use super::{Node, SOCKET, START_TIMEOUT, State};
 use crate::{
     error::{About as _, Result},
+    plan::{Ip, MTU},
     process::{VERB, wait_for},
-    segment,
-    vm::{self, Guest, Vm},
+    segment::{self, GATEWAY6, Segment},
+    vm::{self, Address, Card, Guest, Vm},
 };
 
 impl Node<'_> {
@@ -23,22 +24,19 @@ impl Node<'_> {
     }
 
     pub(super) fn boot(&self, vm: &Vm) -> Result {
-        let (site, port) = (self.lab.site(self.lab.plan.site_of(self.plan))?, self.plan.link());
-        let (address, gateway) = (self.plan.address, site.lan.gateway);
+        let site = self.lab.site(self.lab.plan.site_of(self.plan))?;
+        let mut cards = vec![self.connect_first_card(site.lan)?];
+        cards.extend(self.connect_second_card(site.lan)?);
         let guest = Guest {
             vm,
             name: &self.plan.name,
-            address: Ipv4Net::new_assert(address, gateway.prefix_len()),
-            gateway: gateway.addr(),
+            cards,
             hosts: self.hosts(),
             program: &self.program(),
             flags: &self.plan.daemon,
             helper: self.lab.helper.path(),
         };
-        let machine = vm::equip(&self.dir, &guest, &port, segment::mac(address).to_string())?;
-        let mut network = site.lan.network()?;
-        network.add_tap(&port)?;
-        network.plug(&port, site.lan.bridge)?;
+        let machine = vm::equip(&self.dir, &guest)?;
 
         fs::create_dir_all(self.run_dir()).about(self.what())?;
         let socket = Path::new("run").join(SOCKET);
@@ -54,6 +52,69 @@ impl Node<'_> {
             _ if vm.has_daemon => self.weft(&["version"]).map(drop),
             _ => Ok(()),
         }
+    }
+
+    fn connect_first_card(&self, lan: Segment) -> Result<Card> {
+        let node = self.plan;
+        let tap = node.link();
+        let mut network = lan.network()?;
+        network.add_tap(&tap)?;
+        network.plug(&tap, lan.bridge)?;
+        if let Some(mtu) = node.mtu {
+            network.set_mtu(&tap, mtu)?;
+            // A bridge takes the lowest MTU of its ports, until it is given one.
+            network.set_mtu(lan.bridge, MTU)?;
+        }
+        let mut addresses = Vec::new();
+        if node.ip != Ip::V6 {
+            addresses.push(Address {
+                own: lan.with_prefix(node.address),
+                gateway: Some(lan.gateway.addr().into()),
+            });
+        }
+        if let Some(own) = self.lab.plan.ipv6_of(node) {
+            let gateway = segment::ipv6(self.lab.plan.site_of(node).number, GATEWAY6);
+            addresses.push(Address {
+                own: IpNet::new_assert(own.into(), 64),
+                gateway: Some(gateway.into()),
+            });
+        }
+        Ok(Card {
+            name: "eth0".to_owned(),
+            tap,
+            mac: segment::mac(node.address).to_string(),
+            mtu: node.mtu.unwrap_or(MTU),
+            addresses,
+            name_server: self.name_server(),
+        })
+    }
+
+    /// qemu opens its devices in the router of the `first` card, so a bridge there leads to the other site.
+    fn connect_second_card(&self, first: Segment) -> Result<Option<Card>> {
+        let Some((site, address)) = self.plan.second else { return Ok(None) };
+        let lan = self.lab.lan(site)?;
+        let port = self.plan.link();
+        let tap = format!("{port}-tap");
+        let bridge = format!("{port}-bridge");
+        let cable = format!("{port}-cable");
+        let mac = weft_overlay::Mac([0x02, 0x4c, 0, 0, 2, self.plan.number]);
+        let mut router = lan.attach(&port, first.pid, &cable, mac)?;
+        // Those of the last boot.
+        router.remove_link(&bridge)?;
+        router.remove_link(&tap)?;
+        router.add_bridge(&bridge, mac)?;
+        router.add_tap(&tap)?;
+        router.plug(&tap, &bridge)?;
+        router.plug(&cable, &bridge)?;
+        let addresses = vec![Address { own: lan.with_prefix(address), gateway: None }];
+        Ok(Some(Card {
+            name: "eth1".to_owned(),
+            tap,
+            mac: segment::mac(address).to_string(),
+            mtu: MTU,
+            addresses,
+            name_server: None,
+        }))
     }
 
     /// Returns `None` if the VM is stopped.

@@ -3,13 +3,11 @@
 
 use std::{
     fs, io,
-    net::Ipv4Addr,
     path::{Path, PathBuf},
 };
 
-use ipnet::Ipv4Net;
-
 use super::{
+    cards::Card,
     qemu::LAB_DISK,
     spec::{Arch, Vm},
     tool::{self, CP, LDD},
@@ -20,6 +18,7 @@ use crate::{
 };
 
 pub(super) const AGENT: &str = "vm-agent";
+pub(super) const LABEL: &str = "weft-lab";
 const PROGRAM: &str = "/.lab/bin/weft";
 const SOCKET: &str = "/run/weft/weft.sock";
 const DAEMON_UNIT: &str = include_str!("../../../deploy/weft.service");
@@ -28,8 +27,7 @@ const DAEMON_UNIT: &str = include_str!("../../../deploy/weft.service");
 pub(crate) struct Guest<'a> {
     pub vm: &'a Vm,
     pub name: &'a str,
-    pub address: Ipv4Net,
-    pub gateway: Ipv4Addr,
+    pub cards: Vec<Card>,
     /// The text of /etc/hosts.
     pub hosts: String,
     pub program: &'a Path,
@@ -60,6 +58,13 @@ pub(super) fn write(dir: &Path, guest: &Guest<'_>, files: &[(String, PathBuf)]) 
         ),
         ("hosts", guest.hosts.clone()),
         ("settings", settings(guest)),
+        (
+            "links",
+            format!(
+                "link set lo up\n{}",
+                String::from_iter(guest.cards.iter().map(Card::for_iproute))
+            ),
+        ),
         ("copy", add_files(&stage, files)?),
     ];
     if guest.vm.has_daemon {
@@ -68,10 +73,14 @@ pub(super) fn write(dir: &Path, guest: &Guest<'_>, files: &[(String, PathBuf)]) 
     for (name, text) in texts {
         fs::write(stage.join(name), text).about(stage.display())?;
     }
+    for card in &guest.cards {
+        fs::write(stage.join(format!("{}.network", card.name)), card.for_networkd())
+            .about(stage.display())?;
+    }
     tool::make_disk(
         &stage,
         &disk,
-        &["-O", "^has_journal,^metadata_csum,^resize_inode", "-i", "65536"],
+        &["-O", "^has_journal,^metadata_csum,^resize_inode", "-i", "65536", "-L", LABEL],
     )?;
     fs::remove_dir_all(&stage).about(stage.display())
 }
@@ -79,7 +88,7 @@ pub(super) fn write(dir: &Path, guest: &Guest<'_>, files: &[(String, PathBuf)]) 
 /// Adds the lab's program with this host's libraries, so that it runs on any release. Returns the
 /// command that starts it.
 fn add_agent(stage: &Path, guest: &Guest<'_>, program: &Path) -> Result<String> {
-    if guest.vm.image.arch != Arch::HOST {
+    if guest.vm.image.arch() != Arch::HOST {
         return Ok(PROGRAM.to_owned());
     }
     // mke2fs stores linked files once.
@@ -128,11 +137,13 @@ fn settings(guest: &Guest<'_>) -> String {
     let words = [PROGRAM, "daemon", "--node-name", guest.name].into_iter();
     let words = words.chain(guest.flags.iter().map(String::as_str)).map(quoted);
     let daemon = Vec::from_iter(words.filter(|_| guest.vm.has_daemon)).join(" ");
+    let name_server =
+        guest.cards.iter().find_map(|card| Some(card.name_server?.to_string())).unwrap_or_default();
+    let is_minimal = guest.vm.image.recipe().is_some_and(|recipe| recipe.system.minimal);
     let variables = [
         ("name", guest.name),
-        ("address", &guest.address.to_string()),
-        ("gateway", &guest.gateway.to_string()),
-        ("systemd", if guest.vm.image.system.minimal { "" } else { "yes" }),
+        ("name_server", &name_server),
+        ("systemd", if is_minimal { "" } else { "yes" }),
         ("daemon", &daemon),
     ];
     variables.map(|(name, value)| format!("{name}={}\n", quoted(value))).concat()

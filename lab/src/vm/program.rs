@@ -12,11 +12,13 @@ pub(super) fn check(node: &str, vm: &Vm, program: &Path) -> Result {
     let (mut head, path) = (Vec::new(), program.display());
     let read = File::open(program).and_then(|file| file.take(HEAD).read_to_end(&mut head));
     read.about(&path)?;
-    let (what, system, arch) = (format!("node {node}"), vm.image.system, vm.image.arch);
+    let what = format!("node {node}");
+    let arch = vm.image.arch();
     if arch_of(&head) != Some(arch) {
         let error = Error::new(what, format!("{path} is no program for {}", arch.name()));
         return Err(error.hint(format!("set `program` to a build for {}", arch.name())));
     }
+    let Some(system) = vm.image.recipe().map(|recipe| recipe.system) else { return Ok(()) };
     let has = system.release.glibc();
     match glibc_of(&head) {
         Some(needs) if needs > has && (vm.has_daemon || arch != Arch::HOST) => {

@@ -6,8 +6,9 @@ use std::{fs::File, process::Command};
 use serde::{Deserialize, Serialize};
 
 use super::{
+    cards::Card,
     image::{INITRAMFS, KERNEL},
-    spec::Arch,
+    spec::{Arch, Image},
     tool::Tool,
 };
 
@@ -18,6 +19,8 @@ pub(super) const DISK: &str = "disk.qcow2";
 pub(super) const LAB_DISK: &str = "lab.ext4";
 pub(super) const LOG: &str = "log";
 pub(super) const PORT: &str = "port.sock";
+/// The directory that cloud-init sees as a disk.
+pub(super) const SEED: &str = "seed";
 
 /// At fixed addresses, the emulator reuses its translation of a program for the next start.
 const EMULATED: &str =
@@ -25,11 +28,10 @@ const EMULATED: &str =
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Machine {
-    pub arch: Arch,
+    pub image: Image,
     pub memory_mib: u64,
     pub cpus: u32,
-    pub tap: String,
-    pub mac: String,
+    pub cards: Vec<Card>,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -40,11 +42,12 @@ pub(super) enum Accelerator {
 
 impl Machine {
     pub fn may_use_kvm(&self) -> bool {
-        self.arch == Arch::HOST && File::options().read(true).write(true).open("/dev/kvm").is_ok()
+        self.image.arch() == Arch::HOST
+            && File::options().read(true).write(true).open("/dev/kvm").is_ok()
     }
 
     pub fn command(&self, accelerator: Accelerator) -> Command {
-        let (board, emulated_cpu, console) = match self.arch {
+        let (board, emulated_cpu, console) = match self.image.arch() {
             // A fifth level of page tables would only slow the emulator down.
             Arch::Amd64 => ("pc,usb=off", "max,la57=off", "ttyS0"),
             // The processor of a Raspberry Pi 4 has the oldest instruction set of arm64.
@@ -56,7 +59,7 @@ impl Machine {
             Accelerator::Emulator if self.cpus > 1 => ("tcg,thread=single", emulated_cpu, EMULATED),
             Accelerator::Emulator => ("tcg", emulated_cpu, EMULATED),
         };
-        let mut qemu = Tool::qemu(self.arch).command();
+        let mut qemu = Tool::qemu(self.image.arch()).command();
         qemu.args(["-nodefaults", "-no-user-config", "-no-reboot"]);
         for (option, value) in [
             ("-machine", board),
@@ -66,19 +69,11 @@ impl Machine {
             ("-m", &self.memory_mib.to_string()),
             ("-display", "none"),
             ("-qmp", "stdio"),
-            ("-kernel", &format!("{IMAGE}/{KERNEL}")),
-            ("-initrd", &format!("{IMAGE}/{INITRAMFS}")),
-            (
-                "-append",
-                &format!("console={console} quiet audit=0 net.ifnames=0 panic=-1 {tuning}"),
-            ),
             // Written data survives the end of qemu, and need not survive that of the host.
             ("-drive", &format!("if=none,id=root,file={DISK},format=qcow2,cache=unsafe")),
-            ("-device", "virtio-blk-pci,drive=root"),
+            ("-device", "virtio-blk-pci,drive=root,bootindex=1"),
             ("-drive", &format!("if=none,id=lab,file={LAB_DISK},format=raw,readonly=on")),
             ("-device", "virtio-blk-pci,drive=lab"),
-            ("-netdev", &format!("tap,id=net,ifname={},script=no,downscript=no", self.tap)),
-            ("-device", &format!("virtio-net-pci,netdev=net,romfile=,mac={}", self.mac)),
             ("-device", "virtio-rng-pci"),
             ("-chardev", &format!("file,id=console,path={LOG},append=on")),
             ("-serial", "chardev:console"),
@@ -87,6 +82,34 @@ impl Machine {
             ("-device", "virtserialport,id=port,chardev=agent"),
         ] {
             qemu.args([option, value]);
+        }
+        for Card { name, tap, mac, .. } in &self.cards {
+            qemu.args(["-netdev", &format!("tap,id={name},ifname={tap},script=no,downscript=no")]);
+            qemu.args(["-device", &format!("virtio-net-pci,netdev={name},romfile=,mac={mac}")]);
+        }
+        match &self.image {
+            Image::Debian(_) => {
+                qemu.args(["-kernel", &format!("{IMAGE}/{KERNEL}")]);
+                qemu.args(["-initrd", &format!("{IMAGE}/{INITRAMFS}")]);
+                qemu.args([
+                    "-append",
+                    &format!("console={console} quiet audit=0 net.ifnames=0 panic=-1 {tuning}"),
+                ]);
+            }
+            Image::Cloud(image) => {
+                qemu.args([
+                    "-blockdev",
+                    &format!("vvfat,node-name=seed,dir={SEED},label=CIDATA,read-only=on"),
+                ]);
+                qemu.args(["-device", "virtio-blk-pci,drive=seed"]);
+                // A boot loader with a graphical menu may not start without a screen.
+                if image.arch == Arch::Amd64 {
+                    qemu.args(["-device", "VGA"]);
+                }
+                if let Some(firmware) = &image.firmware {
+                    qemu.arg("-bios").arg(firmware);
+                }
+            }
         }
         qemu
     }

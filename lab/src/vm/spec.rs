@@ -6,13 +6,30 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Vm {
-    pub image: Recipe,
+    pub image: Image,
     pub memory_mib: u64,
     pub cpus: u32,
     /// Paths in the VM, each with the file or directory of the host that is copied there.
     pub files: Vec<(String, PathBuf)>,
     /// Without a daemon, the VM only has the program.
     pub has_daemon: bool,
+}
+
+/// Without a tag, because the plans of earlier releases have a bare recipe.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum Image {
+    Debian(Recipe),
+    Cloud(CloudImage),
+}
+
+/// A disk of the user with a boot loader, systemd and cloud-init.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct CloudImage {
+    pub file: PathBuf,
+    pub arch: Arch,
+    /// Takes the place of qemu's BIOS.
+    pub firmware: Option<PathBuf>,
 }
 
 /// Everything that an image is built from. VMs with the same recipe share one.
@@ -50,6 +67,22 @@ pub enum Kernel {
     Package(String),
     /// A Debian package on the host, as `make bindeb-pkg` builds it.
     File(PathBuf),
+}
+
+impl Image {
+    pub fn arch(&self) -> Arch {
+        match self {
+            Image::Debian(recipe) => recipe.arch,
+            Image::Cloud(image) => image.arch,
+        }
+    }
+
+    pub fn recipe(&self) -> Option<&Recipe> {
+        match self {
+            Image::Debian(recipe) => Some(recipe),
+            Image::Cloud(_) => None,
+        }
+    }
 }
 
 impl System {

@@ -20,6 +20,10 @@ use super::{
 
 /// The time for a boot with KVM. Inside of other VMs, KVM may open and then hang.
 const KVM_TIMEOUT: Duration = Duration::from_secs(30);
+/// The same for a cloud image, which starts many more services.
+const CLOUD_KVM_TIMEOUT: Duration = Duration::from_secs(180);
+/// A cloud image may reboot before it runs cloud-init, for example after it has labelled its files.
+const CLOUD_REBOOTS: u32 = 2;
 /// This file in the VM's directory says that KVM has failed.
 const NO_KVM: &str = "no-kvm";
 
@@ -38,6 +42,7 @@ pub(super) async fn run(machine: &Machine, socket: &Path) -> io::Result<()> {
     let terminate = signal(SignalKind::terminate())?;
     let (commands, api) = (listen(exec::SOCKET.as_ref())?, listen(socket)?);
     let mut supervisor = Supervisor { commands, api, terminate, booted: false, stopping: false };
+    let mut early_reboots = if machine.image.recipe().is_some() { 0 } else { CLOUD_REBOOTS };
     loop {
         let accelerator = match machine.may_use_kvm() && !Path::new(NO_KVM).exists() {
             true => Accelerator::Kvm,
@@ -47,7 +52,10 @@ pub(super) async fn run(machine: &Machine, socket: &Path) -> io::Result<()> {
         if supervisor.stopping || (supervisor.booted && !rebooted) {
             return Ok(());
         }
-        if !supervisor.booted {
+        if !supervisor.booted && rebooted && early_reboots > 0 {
+            eprintln!("the VM has rebooted before it was set up");
+            early_reboots -= 1;
+        } else if !supervisor.booted {
             if accelerator == Accelerator::Emulator {
                 return Err(io::Error::other("the VM has stopped while it booted"));
             }
@@ -70,8 +78,11 @@ impl Supervisor {
         let mut qemu = Command::from(machine.command(accelerator));
         let mut qemu = qemu.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
         let mut events = Events::of(&mut qemu).await?;
-        let timeout =
-            if accelerator == Accelerator::Kvm { KVM_TIMEOUT } else { exec::BOOT_TIMEOUT };
+        let timeout = match accelerator {
+            Accelerator::Kvm if machine.image.recipe().is_some() => KVM_TIMEOUT,
+            Accelerator::Kvm => CLOUD_KVM_TIMEOUT,
+            Accelerator::Emulator => exec::BOOT_TIMEOUT,
+        };
         let agent = tokio::select! {
             agent = tokio::time::timeout(timeout, greet(&port)) => agent.ok().and_then(Result::ok),
             () = events.until_exit() => None,

@@ -392,3 +392,41 @@ fn nodes_leave_the_processes_of_other_daemons_alone() {
     holder("n2");
     assert_eq!(holder("n1"), before);
 }
+
+#[test]
+fn nodes_reach_the_network_of_the_machine_only_on_request() {
+    // The lab's machine is a namespace with a web server and a name server.
+    const MACHINE: &str = r#"
+        ip link set lo up; ip address add 192.0.2.1/32 dev lo
+        echo nameserver 127.0.0.53 >resolv.conf; mount --bind resolv.conf /etc/resolv.conf
+        echo outside >index.html
+        busybox httpd -f -p 8080 & web=$!
+        python3 names.py & trap "kill $web $!" EXIT
+        state() { ip -br link; ip route show table all; nft list ruleset; }
+        before=$(state)
+        get() { "$0" lab exec n1 -- busybox timeout 5 busybox wget -qO- http://$1:8080 || echo closed; }
+        OPEN=false "$0" lab up --no-context >&2; get 192.0.2.1; OPEN=false "$0" lab down >&2
+        export OPEN=true
+        "$0" lab up --no-context >&2; get site.example; get 198.18.255.2
+        [ "$(state)" = "$before" ]
+        "$0" lab down >&2"#;
+    const NAMES: &str = r"
+import socket
+server = socket.socket(type=socket.SOCK_DGRAM)
+server.bind(('127.0.0.53', 53))
+while True:
+    query, client = server.recvfrom(512)
+    count = int(query[-3] == 1)
+    record = bytes.fromhex('c00c 0001 0001 0000003c 0004 c0000201')
+    server.sendto(query[:2] + bytes([0x81, 0x80, 0, 1, 0, count, 0, 0, 0, 0]) + query[12:] + record * count, client)
+";
+    let user = User::new(
+        "internet: $OPEN\nsites: {home: {nat: home}}\nnodes: {n1: {site: home, role: none}}",
+    );
+    user.write("names.py", NAMES);
+    let mut machine = Command::new("unshare");
+    machine.args(["-n", "-m", "sh", "-ec", MACHINE]).arg(weft_binary());
+    machine.current_dir(user.home.path()).env("WEFT_LAB_DIR", &user.labs);
+    assert_eq!(Output::of(&mut machine, &[MACHINE]).ok(), "closed\noutside\nclosed");
+    eventually("nothing is left", TIMEOUT, || user.nothing_is_left());
+}

@@ -86,3 +86,14 @@ pub fn minimal() -> String {
     let release = ["11", "12"].into_iter().find(|release| own.starts_with(release));
     format!("debian-{}-minimal", release.unwrap_or("13"))
 }
+
+/// Returns the value of `vm` for a variant of `cloud-image.sh`, and builds its image once.
+pub fn cloud_image(variant: &str) -> String {
+    let image = root().join(format!("target/lab/{variant}.qcow2"));
+    let status = Command::new(root().join("tests/tests/vm/cloud-image.sh"))
+        .arg(variant)
+        .arg(&image)
+        .status();
+    assert!(status.expect("the script starts").success());
+    format!("{{image: {image:?}}}")
+}

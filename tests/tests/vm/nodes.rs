@@ -10,7 +10,7 @@ use std::{
 
 use weft_tests::{Output, eventually};
 
-use crate::lab::{Lab, minimal};
+use crate::lab::{Lab, cloud_image, minimal};
 
 /// An emulated VM on a busy machine is slow.
 const PATIENCE: Duration = Duration::from_secs(180);
@@ -221,4 +221,50 @@ fn killed_up_leaves_no_vm_and_no_half_image() {
     eventually("no VM is left", PATIENCE, || count(0));
     let cache = fs::read_dir(lab.path("cache")).expect("the cache").flatten();
     assert_eq!(cache.filter(|entry| entry.path().is_dir()).count(), 1);
+}
+
+/// Boots a member of a cluster with all settings of cards, and checks them before and after a power cut.
+fn check_cards(vm: &str) -> Lab {
+    let lab = Lab::new();
+    lab.write("added", "from outside\n");
+    let lab = lab.up(&format!("
+sites: {{front: {{}}, back: {{nat: home}}, far: {{}}}}
+nodes:
+  n1: {{site: far, ip: dual}}
+  vm1: {{vm: {vm}, site: front, ip: dual, mtu: 1400, second_card: back, files: {{/tmp/added: added}}}}
+  disk: {{site: back, role: none}}"));
+    let check = || {
+        assert_eq!(
+            lab.sh("vm1", "hostname; cat /tmp/added /sys/class/net/eth0/mtu").ok(),
+            "vm1\nfrom outside\n1400"
+        );
+        eventually("IPv6 works", PATIENCE, || lab.sh("n1", "ping -6 -c1 vm1").text());
+        let second =
+            lab.sh("vm1", "ip -4 -o address show eth1 | grep -o '192[0-9.]*' | head -n1").ok();
+        lab.sh("disk", &format!("ping -c1 {second}")).ok();
+        lab.sh("n1", "ping -4 -c1 -s 1372 vm1; ! ping -4 -c1 -W2 -s 1450 vm1").ok();
+        eventually("both nodes are ready", PATIENCE, || {
+            lab.sh("n1", "weft node ls --format '{{.Status}}'").is("Ready\nReady")
+        });
+    };
+    check();
+    lab.run(&["stop", "--power", "vm1"]).ok();
+    lab.run(&["start", "vm1"]).ok();
+    check();
+    lab
+}
+
+#[test]
+#[ignore = "soak: emulates machines"]
+fn debian_has_ipv6_an_mtu_and_a_second_card() {
+    check_cards(&minimal());
+    check_cards("debian-13");
+}
+
+#[test]
+#[ignore = "soak: emulates machines"]
+fn cloud_image_becomes_a_node_through_cloud_init() {
+    check_cards(&cloud_image("unstable"))
+        .sh("vm1", "cat /run/cloud-init/cloud-id")
+        .prints(&["nocloud"]);
 }

@@ -10,7 +10,7 @@ use std::{
 
 use weft_tests::{Laptop, eventually, inside};
 
-use crate::lab::Lab;
+use crate::lab::{Lab, cloud_image};
 
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
 const ADDRESSES: [&str; 3] = ["198.19.1.1", "198.19.1.2", "198.19.1.3"];
@@ -23,15 +23,29 @@ const NETWORK_MANAGER: &str =
         ipv4.addresses $Address ipv4.gateway $Gateway ipv6.method link-local
     nmcli connection up lan";
 
-/// Boots the machines, and connects their router to the network of the laptop and the authority.
+/// Boots three machines with Debian 13, of which n2 has NetworkManager.
 fn machines(outside: &weft_tests::Lab, laptop: &Laptop) -> Lab {
-    // The only program named weft must be the uploaded one.
-    let keys = "vm: debian-13, bare: true, program: /bin/false, \
-                packages: [ca-certificates, openssh-server, sudo, network-manager], \
-                files: {/etc/NetworkManager/conf.d/lab.conf: no-dhcp.conf}";
+    let keys = "vm: debian-13, packages: [ca-certificates, openssh-server, sudo, network-manager], \
+        files: {/etc/NetworkManager/conf.d/lab.conf: no-dhcp.conf}";
+    let lab = boot(outside, laptop, [keys; 3]);
+    for name in NODES {
+        lab.sh(name, "rm -f /etc/resolv.conf; echo nameserver 10.99.0.254 >/etc/resolv.conf").ok();
+        lab.sh(
+            name,
+            if name == "n2" { NETWORK_MANAGER } else { "systemctl disable --now NetworkManager" },
+        )
+        .ok();
+    }
+    lab
+}
+
+/// Boots machines with these keys, and connects their router to the network of the laptop and the authority.
+fn boot(outside: &weft_tests::Lab, laptop: &Laptop, keys: [&str; 3]) -> Lab {
     let nodes = || NODES.into_iter().zip(ADDRESSES);
-    let lines =
-        nodes().map(|(name, address)| format!("  {name}: {{address: {address}, {keys}}}\n"));
+    // The only program named weft must be the uploaded one.
+    let lines = nodes().zip(keys).map(|((name, address), keys)| {
+        format!("  {name}: {{address: {address}, bare: true, program: /bin/false, {keys}}}\n")
+    });
     let lab = Lab::new();
     lab.write("no-dhcp.conf", "[main]\nno-auto-default=*\ndns=none\n");
     let lab = lab.up(&format!("nodes:\n{}", String::from_iter(lines)));
@@ -51,15 +65,9 @@ fn machines(outside: &weft_tests::Lab, laptop: &Laptop) -> Lab {
             "systemctl is-system-running --wait >/dev/null || true
             useradd -m -p '*' me; echo 'me ALL=(root) NOPASSWD: ALL' >/etc/sudoers.d/me
             for home in /root /home/me; do mkdir -p $home/.ssh; echo '{key}' >$home/.ssh/authorized_keys; done
-            rm -f /etc/resolv.conf; echo nameserver 10.99.0.254 >/etc/resolv.conf
             systemctl start ssh; cat /etc/ssh/ssh_host_ed25519_key.pub"
         );
         let host_key = lab.sh(name, &prepare).ok();
-        lab.sh(
-            name,
-            if name == "n2" { NETWORK_MANAGER } else { "systemctl disable --now NetworkManager" },
-        )
-        .ok();
         laptop
             .sh(&format!(
                 "echo '{name} {host_key}' >>known_hosts; echo {address} {name} >>/etc/hosts"
@@ -206,4 +214,23 @@ fn tutorial_and_restarts_under_load_work_on_a_distribution() {
         });
         settle();
     }
+}
+
+#[test]
+#[ignore = "soak: emulates machines"]
+fn tutorial_works_on_stand_ins_for_ubuntu_and_rocky() {
+    let unstable = format!("vm: {}", cloud_image("unstable"));
+    let selinux = format!("vm: {}", cloud_image("selinux"));
+    let outside = weft_tests::Lab::new("stand-ins", 0);
+    let laptop = outside.servers();
+    let ca = laptop.prepare_shop(&outside, &ADDRESSES);
+    let lab = boot(&outside, &laptop, [&unstable, &selinux, &unstable]);
+    for name in NODES {
+        lab.sh(name, "resolvectl dns eth0 10.99.0.254").ok();
+    }
+    laptop
+        .sh("ssh me@n3 'sudo --version; sudo install --version' 2>&1")
+        .prints(&["sudo-rs", "uutils"]);
+    laptop.sh("ssh root@n2 getenforce").prints(&["Enforcing"]);
+    crate::tutorial::follow_all(&laptop, &ca);
 }

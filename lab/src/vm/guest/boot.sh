@@ -2,13 +2,13 @@
 # Makes a node of the system on the disk at its first boot, and starts the system's init.
 set -eu
 export PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/.lab/bin
-name='' address='' gateway='' systemd='' daemon=''
+name='' name_server='' systemd='' daemon=''
 # shellcheck source=/dev/null
 . /.lab/settings
 
 configure_systemd() {
-  printf '%s\n' '[Match]' Name=eth0 '[Network]' "Address=$address" "Gateway=$gateway" IPv6AcceptRA=no \
-    >/etc/systemd/network/eth0.network
+  cp /.lab/*.network /etc/systemd/network/
+  [ -z "$name_server" ] || ln -sf ../run/systemd/resolve/stub-resolv.conf /etc/resolv.conf
   # The lab may copy files to /tmp, which systemd would cover or empty. An empty file masks a unit or a rule.
   mkdir -p /etc/tmpfiles.d
   touch /etc/systemd/system/tmp.mount /etc/tmpfiles.d/tmp.conf
@@ -23,7 +23,7 @@ configure_busybox() {
   ln -sf /proc/self/mounts /etc/mtab
   echo root:x:0:0:root:/root:/bin/sh >/etc/passwd
   echo root:x:0: >/etc/group
-  : >/etc/resolv.conf
+  echo "${name_server:+nameserver $name_server}" >/etc/resolv.conf
   {
     echo '::once:/bin/sh /.lab/agent/start'
     [ -z "$daemon" ] || printf '%s\n' '::once:/bin/sh /.lab/daemon start' '::shutdown:/bin/sh /.lab/daemon stop'
@@ -57,8 +57,7 @@ ln -s fd/0 /dev/stdin
 ln -s fd/1 /dev/stdout
 ln -s fd/2 /dev/stderr
 hostname "$name"
-printf '%s\n' 'link set lo up' 'link set eth0 up' "address add $address dev eth0" "route add default via $gateway" |
-  ip -batch -
+ip -batch /.lab/links
 # The kernel may report the link state a second later.
 until read -r state </sys/class/net/eth0/operstate && [ "$state" = up ]; do sleep 0.05; done
 exec /bin/busybox init
