@@ -30,6 +30,12 @@ pub enum CliError {
     Reported,
 }
 
+impl From<weft_compose::Diagnostic> for CliError {
+    fn from(error: weft_compose::Diagnostic) -> Self {
+        Error::Refused { what: error.location(), why: error.message, hint: error.hint }.into()
+    }
+}
+
 impl CliError {
     /// Creates an error for an invalid value of a flag or argument.
     pub fn usage(what: impl Into<String>, why: impl fmt::Display) -> Self {

@@ -8,14 +8,15 @@ use clap::Command;
 pub use examples::EXAMPLES;
 
 /// Groups whose commands each get a line.
-const DESCRIBED: [(&str, &str); 4] = [
+const DESCRIBED: [(&str, &str); 5] = [
     ("Common commands", "run ps exec logs images"),
     (
         "Cluster commands",
         "cluster node service stack compose route secret config policy device fault",
     ),
     ("Management commands", "container image network volume plugin context system daemon lab"),
-    ("Diagnostic commands", "doctor top ui trace events inspect info"),
+    ("Team commands", "user alert audit"),
+    ("Diagnostic commands", "doctor top ui trace flows capture events inspect info"),
 ];
 
 /// Groups whose commands are only named.
@@ -28,7 +29,7 @@ const NAMED: [(&str, &str); 3] = [
     ("Short for 'weft image COMMAND'", "history load pull push rmi save tag"),
     (
         "Other commands",
-        "alert attach audit capture completion detach flows import login logout man p2p port-forward schema user version",
+        "attach completion detach import login logout man p2p port-forward schema version",
     ),
 ];
 

@@ -15,4 +15,5 @@ pub mod output;
 pub mod parse;
 pub mod process;
 mod redact;
-pub mod stack_file;
+
+pub use weft_stackfile as stack_file;

@@ -117,12 +117,12 @@ async fn execute(
             }
             commands::servers::upgrade::run(&connection, &args, context).await?;
         }
-        Command::Stack(StackCommand::Config(args)) => {
+        Command::Stack(StackCommand::Config(args)) if !args.request => {
             commands::stack::files::config(&args, context)?
         }
         Command::Compose(ComposeArgs {
             project, command: ComposeCommand::Config(args), ..
-        }) => {
+        }) if !args.request => {
             commands::stack::compose::config(&project, &args, context)?;
         }
         Command::Compose(ComposeArgs { command: ComposeCommand::Version(args), .. }) => {

@@ -240,6 +240,13 @@ impl Manager {
         }
     }
 
+    /// Returns what the decision of this call has closed.
+    pub(crate) fn restrictions(&self) -> Option<weft_proto::v1::EnforcementRequest> {
+        let mut restricted = self.actor.as_ref()?.access.load_full()?.restricted.clone()?;
+        restricted.revision = self.core.store.view().revision();
+        Some(restricted)
+    }
+
     /// Returns what the decision of this call has opened.
     pub(crate) fn openings(&self) -> Vec<String> {
         let change = self.actor.as_ref().and_then(|actor| actor.access.load_full());

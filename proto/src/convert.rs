@@ -14,6 +14,7 @@ pub mod differences;
 pub mod environment;
 pub mod fault;
 mod field;
+pub mod json;
 pub mod level;
 pub mod mask;
 pub mod network;

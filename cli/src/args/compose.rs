@@ -167,6 +167,18 @@ pub struct ComposeConfigArgs {
     /// Leave variables as they are written, and include all profiles
     #[arg(long)]
     pub no_interpolate: bool,
+    /// Print the request of `up --no-build` for the API, as JSON; it has the contents of secrets
+    #[arg(long, conflicts_with_all = ["quiet", "services", "no_interpolate"])]
+    pub request: bool,
+    /// With --request: remove the services that the files no longer have
+    #[arg(long, requires = "request")]
+    pub remove_orphans: bool,
+    /// With --request: include registry credentials for the nodes
+    #[arg(long, requires = "request")]
+    pub with_registry_auth: bool,
+    /// With --request: let new volumes start without the files of the project's directories
+    #[arg(long, requires = "request")]
+    pub no_copy_data: bool,
 }
 
 #[derive(Debug, Default, PartialEq, Eq, Args)]
@@ -293,6 +305,9 @@ pub struct RmArgs {
 
 #[derive(Debug, Default, Args)]
 pub struct UpArgs {
+    /// Set by `config --request`, which must send neither images nor data.
+    #[arg(skip)]
+    pub only_request: bool,
     /// Has no effect: this is the default
     #[arg(short, long)]
     pub detach: bool,

@@ -90,7 +90,7 @@ pub enum LabCommand {
     },
     /// Start stopped nodes, as after a reboot
     Start {
-        /// Run this release of Weft from now on
+        /// Run this version of Weft from now on
         #[arg(long, value_name = "FILE")]
         program: Option<PathBuf>,
         #[arg(required = true, value_name = "NODE")]

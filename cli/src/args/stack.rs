@@ -2,7 +2,11 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand, ValueEnum};
+use clap::{
+    Args, Subcommand,
+    builder::{PossibleValuesParser, TypedValueParser},
+};
+pub use weft_stackfile::ResolveImage;
 
 use super::{ListArgs, rollout::WaitArgs};
 
@@ -48,11 +52,14 @@ pub struct StackFiles {
     pub profile: Vec<String>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum ResolveImage {
-    Always,
-    Changed,
-    Never,
+fn resolve_image() -> impl TypedValueParser<Value = ResolveImage> {
+    PossibleValuesParser::new(["always", "changed", "never"]).map(|word| {
+        match word.to_ascii_lowercase().as_str() {
+            "changed" => ResolveImage::Changed,
+            "never" => ResolveImage::Never,
+            _ => ResolveImage::Always,
+        }
+    })
 }
 
 /// Options shared by `stack deploy` and `import swarm`.
@@ -65,7 +72,7 @@ pub struct DeployFlags {
     #[arg(long)]
     pub with_registry_auth: bool,
     /// When to look up the digest of an image
-    #[arg(long, value_enum, value_name = "WHEN", default_value = "always")]
+    #[arg(long, value_parser = resolve_image(), value_name = "WHEN", default_value = "always")]
     pub resolve_image: ResolveImage,
     /// Pause the update after this many tasks of each service
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
@@ -101,6 +108,18 @@ pub struct StackConfigArgs {
     /// Do not replace variables
     #[arg(long)]
     pub skip_interpolation: bool,
+    /// Print the request of `stack deploy` for the API, as JSON; it has the contents of secrets
+    #[arg(long, conflicts_with = "skip_interpolation")]
+    pub request: bool,
+    /// With --request: remove the objects that the files no longer have
+    #[arg(long, requires = "request")]
+    pub prune: bool,
+    /// With --request: include registry credentials for the nodes
+    #[arg(long, requires = "request")]
+    pub with_registry_auth: bool,
+    /// With --request: name of the stack [default: `name` in the file]
+    #[arg(value_parser = stack_name, requires = "request")]
+    pub stack: Option<String>,
 }
 
 #[derive(Debug, Args)]
@@ -122,7 +141,7 @@ pub struct StackPsArgs {
 #[derive(Debug, Args)]
 pub struct StackRollbackArgs {
     pub stack: String,
-    /// Number of the release [default: the last earlier one that has not failed]
+    /// Number of the release [default: the latest earlier one that has not failed]
     #[arg(value_parser = clap::value_parser!(u64).range(1..))]
     pub release: Option<u64>,
     #[command(flatten)]

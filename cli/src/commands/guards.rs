@@ -1,73 +1,32 @@
 //! Prints what a command has opened, and waits until what it has closed is closed on every node.
 
-use std::{io::IsTerminal as _, time::Duration};
+use std::io::IsTerminal as _;
 
-use tokio::time::Instant;
 use tonic::Status;
-use weft_client::{Client, call};
-use weft_docker_types::{json::node, text::escape::one_line};
-use weft_proto::{
-    convert::{details::reason_of, reason::Reason},
-    v1,
-};
+use weft_client::Client;
+use weft_docker_types::text::escape::one_line;
+pub(super) use weft_manager_converge::Wait;
+use weft_manager_converge::{NEW_RULES, enforcement};
+use weft_proto::convert::{details::reason_of, reason::Reason};
 
-use super::{Context, leader, notices, terminal};
+use super::{
+    Context, leader, notices, terminal,
+    verdict::{self, Managers},
+};
 use crate::{
     args::rollout::RestrictionArgs,
     error::{CliError, Result},
 };
 
-const WHAT: &str = "the new rules";
-/// Covers the restart of a daemon.
-const PATIENCE: Duration = Duration::from_secs(20);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Wait {
-    ForNodes,
-    No,
-}
-
-/// Reports the changes since the last call. Nodes that are down only cause a warning: nobody expects them.
+/// Reports the changes since the last call.
 pub(super) async fn settle(client: &Client, wait: Wait, context: &mut Context<'_>) -> Result {
     let changes = client.take_access_changes();
     for notice in changes.iter().flat_map(|change| &change.notices) {
         notices::warn_once(notice, context)?;
     }
-    let is_awaited = |node: &v1::enforcement_response::Node| {
-        wait == Wait::ForNodes && node.state() != v1::NodeState::Down
-    };
-    let deadline = Instant::now() + PATIENCE;
-    let mut late = Vec::new();
-    for request in changes.into_iter().filter_map(|change| change.restricted) {
-        let nodes = loop {
-            let nodes = call!(client, WHAT, policies.enforcement(request.clone()))?.nodes;
-            if !nodes.iter().any(is_awaited) || Instant::now() > deadline {
-                break nodes;
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        };
-        for behind in nodes {
-            let place = format!(
-                "{} on {} ({})",
-                behind.lacking.join(", "),
-                behind.hostname,
-                node::state(behind.state())
-            );
-            if is_awaited(&behind) {
-                late.push(place);
-            } else if behind.state() != v1::NodeState::Ready {
-                notices::warn(&format!("{WHAT} are not in force for {place}"), context)?;
-            }
-        }
-    }
-    if late.is_empty() {
-        return Ok(());
-    }
-    Err(CliError::refused(WHAT, format!("stored, but not in force for {}", late.join("; ")))
-        .or_hint(
-            "they apply as soon as the node takes them; there, start the daemon or run weft doctor",
-        ))
+    let restrictions = changes.into_iter().filter_map(|change| change.restricted).collect();
+    let findings = enforcement(&Managers(client), restrictions, wait).await;
+    verdict::report(findings.map_err(|status| client.refused(NEW_RULES, &status))?, context)
 }
 
 /// Sends a rollback, and at a terminal asks before it opens anything. `send` gets `refuse_if_opens`.

@@ -73,6 +73,7 @@ pub mod trace;
 mod ui;
 mod unnamed_volumes;
 mod users;
+mod verdict;
 pub mod volume;
 mod volume_backup;
 mod volume_list;

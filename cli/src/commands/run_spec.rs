@@ -13,7 +13,7 @@ use super::health;
 use crate::{
     args::run::{NetworkFlags, ProcessFlags, SpecArgs},
     error::{CliError, Result},
-    options::security::secure,
+    stack_file::secure,
 };
 
 pub fn spec(args: &SpecArgs) -> Result<v1::RunSpec> {

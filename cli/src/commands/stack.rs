@@ -6,6 +6,7 @@ pub mod deploy;
 pub mod files;
 mod history;
 mod remove;
+mod request;
 
 use std::collections::BTreeMap;
 
@@ -45,6 +46,9 @@ pub async fn run(client: &Client, command: StackCommand, context: &mut Context<'
             build::build(client, options, &mut deployment, context).await?;
             let deployed = deploy::deploy(client, what, deployment, &args.flags, context).await?;
             deployed.wait(client, what, &args.flags, context).await
+        }
+        StackCommand::Config(args) if args.request => {
+            Box::pin(request::of_stack(client, args, context)).await
         }
         StackCommand::Config(args) => files::config(&args, context),
         StackCommand::Ls(args) => ls(client, &args, context).await,

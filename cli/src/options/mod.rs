@@ -2,5 +2,4 @@
 
 pub mod log;
 pub mod resources;
-pub mod security;
 pub mod sharing;

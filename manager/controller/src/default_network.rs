@@ -62,7 +62,7 @@ mod tests {
     fn cluster(founded: Level, compatibility: Option<Level>) -> State {
         let cluster =
             Box::new(Cluster { founded, ..fixtures::cluster(Default::default(), Time(1)) });
-        let mut node = fixtures::new_node(1, Default::default());
+        let mut node = fixtures::new_node(1, weft_model::spec::Role::Manager);
         node.description.engine_version = weft_model::schema::VERSION.to_owned();
         node.description.compatibility = compatibility;
         let commands = vec![Command::CreateCluster { cluster, node }];

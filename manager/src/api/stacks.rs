@@ -8,6 +8,7 @@ mod obstacles;
 mod older;
 mod remove;
 mod rollback;
+mod wait;
 
 use std::sync::Arc;
 
@@ -36,6 +37,7 @@ impl StackService for Api {
             request.networks.iter().map(|network| network.name.as_str()).collect();
         super::networks::refuse_local_names(&self.manager()?, &networks).await?;
         let manager = self.manager()?.having_images(&request.image_configs);
+        let began = manager.core.clock.now();
         let request = Arc::new(request);
         let answer = if request.plan {
             decide(&manager, &request, &Allocated::trial()).await?
@@ -65,6 +67,12 @@ impl StackService for Api {
                 super::guards::unenforced(&manager, &present, node)?
             ))
         }));
+        let wait = (!request.plan).then(|| v1::WaitDeploymentRequest {
+            services: request.services.iter().map(|spec| spec.name.clone()).collect(),
+            // Before a retry, the deployment may already have been rolled back.
+            since: answer.is_some().then(|| weft_proto::convert::value::timestamp(began)),
+            restricted: manager.restrictions(),
+        });
         let (state, mut changes) = answer.unwrap_or_default();
         let deployed = request.services.iter().filter_map(|spec| state.service_named(&spec.name));
         let places = deployed
@@ -75,7 +83,13 @@ impl StackService for Api {
             let placed = obstacles::add(state.without_grant(), &mut changes);
             volume_nodes = obstacles::volume_nodes(&placed, &request.services);
         }
-        Ok(Response::new(v1::DeployStackResponse { changes, places, volume_nodes }))
+        Ok(Response::new(v1::DeployStackResponse { changes, places, volume_nodes, wait }))
+    }
+
+    type WaitStream = wait::Answers;
+
+    async fn wait(&self, request: Request<v1::WaitDeploymentRequest>) -> Answer<wait::Answers> {
+        wait::begin(self, request).await.map(Response::new)
     }
 
     async fn stop(

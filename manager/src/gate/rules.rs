@@ -235,6 +235,7 @@ pub const RULES: &[Rule] = &[
     call("/weft.v1.ServiceService/Remove", Callers::API, Leader).open(With(Deploy)),
     stream("/weft.v1.ServiceService/Logs", Callers::READ, Leader).open(With(Read)),
     call("/weft.v1.StackService/Deploy", Callers::API, Leader).open(With(Deploy)),
+    stream("/weft.v1.StackService/Wait", Callers::READ, Leader).open(With(Read)),
     call("/weft.v1.StackService/History", Callers::READ, Leader).open(With(Read)),
     call("/weft.v1.StackService/Rollback", Callers::API, Leader).open(With(Deploy)),
     call("/weft.v1.StackService/Stop", Callers::API, Leader).open(With(Deploy)),

@@ -3,7 +3,7 @@
 mod guides;
 mod owners;
 mod rotation;
-mod table;
+pub(crate) mod table;
 
 use std::{collections::BTreeSet, fs, thread};
 

@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeMap, io::Write};
 
-use super::track::{Line, Verdict, View};
 use weft_docker_types::text::escape::one_line;
+use weft_manager_converge::{Line, Verdict, View};
 
 use crate::error::Result;
 

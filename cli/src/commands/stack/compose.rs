@@ -45,6 +45,9 @@ pub async fn run(client: &Client, args: ComposeArgs, context: &mut Context<'_>) 
     }
     let source = &source;
     match args.command {
+        ComposeCommand::Config(args) if args.request => {
+            Box::pin(up::print_request(client, source, &args, context)).await
+        }
         ComposeCommand::Config(args) => config(&source.flags, &args, context),
         ComposeCommand::Up { args, foreground }
             if foreground != ForegroundFlags::default() && !args.plan =>

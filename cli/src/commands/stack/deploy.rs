@@ -39,15 +39,15 @@ pub async fn deploy(
     send(client, what, deployment, before, flags, context).await
 }
 
-/// Like [`deploy`], with images that are pinned.
-pub(super) async fn send(
+/// Takes the request out of a deployment, completes all but its ID, and warns of data that it loses.
+pub(super) async fn finish(
     client: &Client,
     what: &str,
-    mut deployment: Deployment,
-    before: Services,
+    deployment: &mut Deployment,
+    before: &Services,
     flags: &DeployFlags,
     context: &mut Context<'_>,
-) -> Result<Deployed> {
+) -> Result<v1::DeployStackRequest> {
     let mut request = std::mem::take(&mut deployment.request);
     for spec in &request.services {
         if let Some((container, paths)) =
@@ -67,7 +67,7 @@ pub(super) async fn send(
     unnamed_volumes::of_services(client, touched, context).await?;
     unnamed_volumes::of_specs(client, &request.services, context).await?;
     notices::release(context)?;
-    (request.plan, request.request_id) = (flags.plan, request_id());
+    request.plan = flags.plan;
     request.pause_after = flags.pause_after.unwrap_or(0);
     // An earlier leader may skip these.
     let mut essential = v1::DeployStackRequest {
@@ -80,6 +80,20 @@ pub(super) async fn send(
     leader::check_understands(client, what, "DeployStackRequest", &essential).await?;
     request.schema_level = weft_proto::convert::level::LEVEL;
     request.refuse_if_stuck = !flags.wait.detach;
+    Ok(request)
+}
+
+/// Like [`deploy`], with images that are pinned.
+pub(super) async fn send(
+    client: &Client,
+    what: &str,
+    mut deployment: Deployment,
+    before: Services,
+    flags: &DeployFlags,
+    context: &mut Context<'_>,
+) -> Result<Deployed> {
+    let mut request = finish(client, what, &mut deployment, &before, flags, context).await?;
+    request.request_id = request_id();
     let answer = retry!(client, stacks.deploy(request.clone()));
     let refused = |status: tonic::Status| {
         CliError::from(client.refused(deployment.origin(&status).unwrap_or(what), &status))

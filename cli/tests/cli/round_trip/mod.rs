@@ -131,7 +131,7 @@ fn stack_file_sets_every_field() {
         .convert()
         .unwrap();
     assert_eq!(warnings, [], "a new key needs its entry in compose/src/keys.rs");
-    let files = "cli/src/stack_file/container.rs, with its key in compose/src/keys.rs and in \
+    let files = "stackfile/src/container.rs, with its key in compose/src/keys.rs and in \
                  STACK_FILE of the sample";
     Syntax { name: "a stack file", files, lacks: &[PIN, DECLINED, OF_DOCKER] }
         .check(&services(), &all.request.services);

@@ -215,7 +215,7 @@ fn call_all(lab: &Lab, key: &str, names: &[String]) -> [BTreeSet<String>; 2] {
     })
 }
 
-pub(super) fn cluster(name: &str) -> (Lab, impl Sized + use<>, String) {
+pub(crate) fn cluster(name: &str) -> (Lab, impl Sized + use<>, String) {
     let lab = Lab::new(name, 2);
     lab.hosts().for_each(|it| it.start_with(&["--insecure-registry", "10.99.0.254:5000"]));
     lab.hosts().for_each(|it| it.wait_until_ready());
@@ -239,7 +239,7 @@ fn no_method_shows_or_changes_another_stack() {
     let before = ["shop", "shop_x"].map(state);
     // The same requests find the marker for a user of that stack.
     let [_, shown] = call_all(&lab, &weft("user add owner --key --exec shop_x"), &others);
-    for method in "ServiceService/List ServiceService/Logs TaskService/Get WatchService/Watch TaskContainerService/Exec RuntimeService/CopyFrom StackService/History AuditService/List FlowService/List RouteService/List BindingService/List".split(' ') {
+    for method in "ServiceService/List ServiceService/Logs TaskService/Get WatchService/Watch TaskContainerService/Exec RuntimeService/CopyFrom StackService/History StackService/Wait AuditService/List FlowService/List RouteService/List BindingService/List".split(' ') {
         assert!(shown.contains(method), "{method} is not among {shown:?}");
     }
     for role in ["read", "exec", "deploy"] {

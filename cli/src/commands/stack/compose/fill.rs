@@ -196,7 +196,7 @@ fn ask(shown: &str, context: &mut Context<'_>) -> Result<bool> {
             _ => {}
         }
     }
-    let hint = "stop the programs that write them, and add --copy-data; or start without them: --no-copy-data";
+    let hint = "stop the programs that write them, and deploy with --copy-data; or start without them: --no-copy-data";
     Err(CliError::refused(shown, "has files, and its new volume would be empty").or_hint(hint))
 }
 

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     args::{
-        compose::{Pull, UpArgs},
+        compose::{ComposeConfigArgs, DataFlags, Pull, UpArgs},
         rollout::WaitArgs,
         stack::{DeployFlags, ResolveImage},
     },
@@ -23,7 +23,7 @@ use crate::{
         Context, leader,
         notices::warn,
         service_spec,
-        stack::{build, deploy, files::with_warnings},
+        stack::{build, deploy, files::with_warnings, request},
     },
     error::{CliError, Result},
     stack_file::{Build, Deployment, Purpose, compose_name},
@@ -49,6 +49,28 @@ pub(super) async fn run(
         Err(CliError::refused(WHAT, format!("application not healthy after {seconds}s"))
             .or_hint("weft compose ps"))
     })
+}
+
+pub(super) async fn print_request(
+    client: &Client,
+    source: &Source,
+    config: &ComposeConfigArgs,
+    context: &mut Context<'_>,
+) -> Result {
+    let args = UpArgs {
+        only_request: true,
+        no_build: true,
+        quiet: true,
+        remove_orphans: config.remove_orphans,
+        with_registry_auth: config.with_registry_auth,
+        data: DataFlags { copy_data: false, no_copy_data: config.no_copy_data },
+        ..UpArgs::default()
+    };
+    // An answer at the terminal could make the command copy data.
+    context.terminal.err = false;
+    let before = deploy::services(client, WHAT).await?;
+    let deployment = Box::pin(prepare(client, source, &args, &before, context)).await?;
+    request::print(client, deployment, &before, &flags(&args), context).await
 }
 
 /// Returns the deployment of a command line, after sending its images and data.
@@ -94,6 +116,15 @@ pub(super) async fn prepare(
     select(&name, args, &mut deployment)?;
     for secret in &deployment.request.secrets {
         deployment.unreadable.remove(&(secret.kind(), secret.name.clone())).map_or(Ok(()), Err)?;
+    }
+    if args.only_request
+        && let Some(service) = deployment.builds.keys().next()
+    {
+        return Err(CliError::refused(
+            service,
+            "the service has no image yet, and a request cannot build one",
+        )
+        .or_hint("give the service an `image` from a registry, or deploy with: weft compose up"));
     }
     let mut copied =
         fill::choose(client, directories, &deployment.request, args.data, args.plan, context)

@@ -9,7 +9,7 @@ use weft_docker_types::{
     },
     protobuf::nanos,
 };
-use weft_operations::condition::{has_failed, slot};
+use weft_manager_health::condition::{has_failed, slot};
 use weft_proto::v1::{self, DesiredState, RestartCondition, TaskState};
 
 /// Returns whether the task exited by itself, successfully or not.

@@ -6,12 +6,9 @@ use super::*;
 const FULL: &str = include_str!("full.yml");
 
 fn convert(text: &str) -> Result<(v1::DeployStackRequest, Vec<Diagnostic>)> {
-    let (mut all, mut warnings) = (Deployment::default(), Vec::new());
-    let project = &Project::from_text("app.yml", text, &mut warnings)?;
-    let (stack, purpose) = (Some("app"), Purpose::Deploy);
-    Converter { project, stack, purpose, deployment: &mut all, warnings: &mut warnings }
-        .convert()?;
-    Ok((all.request, warnings))
+    let mut warnings = Vec::new();
+    let project = Project::from_text("app.yml", text, &mut warnings)?;
+    Ok((super::convert(&project, "app", &mut warnings)?, warnings))
 }
 
 #[test]

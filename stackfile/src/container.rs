@@ -5,7 +5,7 @@ use weft_docker_types::values;
 use weft_proto::v1;
 
 use super::{Converter, Parsed, duration, number};
-use crate::{error::CliError, options::security};
+use crate::security;
 
 impl Converter<'_> {
     pub(super) fn container_key(
@@ -103,9 +103,7 @@ impl Converter<'_> {
         for item in node.items() {
             match values::run::security_opt(item.text()) {
                 Ok(option) => security::secure(spec, &option).map_err(|error| match error {
-                    CliError::Failed(weft_client::Error::Io { source, .. }) => {
-                        item.diagnostic(source)
-                    }
+                    weft_client::Error::Io { source, .. } => item.diagnostic(source),
                     other => item.diagnostic(other),
                 })?,
                 Err(why) => self.ignore(item, why),

@@ -1,4 +1,8 @@
 //! Converts a stack file, which `weft_compose` has read, to the specs of the API.
+//!
+//! [`convert`] does that for one stack. [`Converter`] also checks files, and combines several stacks.
+
+#![forbid(unsafe_code)]
 
 mod build;
 mod container;
@@ -6,6 +10,7 @@ mod deploy;
 mod mounts;
 mod networks;
 mod secrets;
+mod security;
 mod service;
 #[cfg(test)]
 mod tests;
@@ -21,8 +26,33 @@ use weft_model::{NetworkId, spec::Invalid, stack};
 use weft_proto::{convert, v1};
 
 pub use build::Build;
+pub use security::secure;
 
-use crate::error::CliError;
+/// Returns the request for `StackService.Deploy` that deploys a file as `stack`. Its images have no pins.
+pub fn convert(
+    project: &Project,
+    stack: &str,
+    warnings: &mut Vec<Diagnostic>,
+) -> Result<v1::DeployStackRequest> {
+    let mut deployment = Deployment::default();
+    Converter {
+        project,
+        stack: Some(stack),
+        purpose: Purpose::Deploy,
+        deployment: &mut deployment,
+        warnings,
+    }
+    .convert()?;
+    Ok(v1::DeployStackRequest { schema_level: convert::level::LEVEL, ..deployment.request })
+}
+
+/// When the digest of an image is looked up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ResolveImage {
+    Always,
+    Changed,
+    Never,
+}
 
 /// The objects of one or more stacks.
 #[derive(Default)]
@@ -35,7 +65,7 @@ pub struct Deployment {
     /// The secrets and configs of a project that have no content. They fail only a command that needs them.
     pub unreadable: BTreeMap<(v1::SecretKind, String), weft_compose::Diagnostic>,
     /// When images are looked up, by the names of the services that choose it themselves.
-    pub policies: BTreeMap<String, crate::args::stack::ResolveImage>,
+    pub policies: BTreeMap<String, ResolveImage>,
     /// The paths that built images declare as volumes, by the name of the service.
     pub declared: BTreeMap<String, Vec<String>>,
     /// The place in a file of each `KIND NAME`.
@@ -175,13 +205,6 @@ fn duration(text: &str) -> Parsed<ProtoDuration> {
 fn invalid(node: &Node, error: Invalid) -> Diagnostic {
     let Invalid { field, value, reason, hint } = error;
     Diagnostic { hint, ..node.diagnostic(format!("invalid {} {value}: {reason}", field.key())) }
-}
-
-impl From<Diagnostic> for CliError {
-    fn from(error: Diagnostic) -> Self {
-        weft_client::Error::Refused { what: error.location(), why: error.message, hint: error.hint }
-            .into()
-    }
 }
 
 /// Checks what the managers can check without their state.

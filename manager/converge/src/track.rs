@@ -9,8 +9,13 @@ use weft_docker_types::json::{
     service::{is_job, replicas},
     task::{delayed_stop, is_unready, is_wanted, pull_progress, reason, runs, state, state_of},
 };
-use weft_operations::condition::{end_reason, has_failed, is_canary, slot, update_text};
-use weft_proto::v1::{self, TaskState, watch_response::Object};
+use weft_manager_health::condition::{end_reason, has_failed, is_canary, slot, update_text};
+use weft_model::Time;
+use weft_proto::{
+    convert::value,
+    v1::{self, TaskState, watch_response::Object},
+    well_known::Timestamp,
+};
 
 use super::{
     ends::{self, has_ended, is_stopping, since},
@@ -71,12 +76,26 @@ impl Target {
         }
     }
 
-    pub(super) fn is_unchanged(&self) -> bool {
+    /// For a wait that knows only when the write was made. An update that was over by then does not count.
+    pub fn written_at(service: v1::Service, written: Time) -> Self {
+        let is_earlier =
+            |time: Option<Timestamp>| time.is_some_and(|time| value::time(&time) < written);
+        let was_over =
+            service.update_status.as_ref().is_some_and(|status| is_earlier(status.completed_at));
+        Self {
+            old_update: started(&service).filter(|_| was_over),
+            is_new: !is_earlier(service.meta.and_then(|meta| meta.created_at))
+                && service.previous_spec.is_none(),
+            ..Self::new(service, None, Goal::Converge)
+        }
+    }
+
+    pub fn is_unchanged(&self) -> bool {
         self.is_unchanged
     }
 
     /// Returns the service if the write starts no tasks, because they follow a schedule.
-    pub(super) fn scheduled(&self) -> Option<&v1::Service> {
+    pub fn scheduled(&self) -> Option<&v1::Service> {
         (self.service.runs.is_some() && self.goal != Goal::Run).then_some(&self.service)
     }
 

@@ -6,7 +6,7 @@ use weft_docker_types::json::{
     service::replicas,
     task::{is_wanted, runs},
 };
-use weft_operations::condition::slot;
+use weft_manager_health::condition::slot;
 use weft_proto::v1::{self, DesiredState};
 
 /// The nodes of those slots, with their states.

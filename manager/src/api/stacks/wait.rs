@@ -1,0 +1,165 @@
+//! `StackService.Wait`.
+
+use std::collections::BTreeSet;
+
+use futures::{
+    StreamExt as _,
+    stream::{self, BoxStream},
+};
+use tokio::sync::watch;
+use tonic::{Extensions, Request, Status};
+use weft_manager_converge::{
+    Changes, Followed, Line, Source, Target, View, Wait, enforcement, follow, outage,
+};
+use weft_model::Time;
+use weft_proto::{
+    convert::value,
+    v1::{
+        self, DeploymentVerdict, WaitDeploymentResponse, policy_service_server::PolicyService,
+        problem_service_server::ProblemService, service_service_server::ServiceService,
+        task_service_server::TaskService, watch_service_server::WatchService,
+    },
+};
+
+use crate::{api::Api, gate::ACTOR};
+
+pub(super) type Answers = BoxStream<'static, Result<WaitDeploymentResponse, Status>>;
+
+pub(super) async fn begin(
+    api: &Api,
+    request: Request<v1::WaitDeploymentRequest>,
+) -> Result<Answers, Status> {
+    let source = AsCaller { api: api.clone(), caller: request.extensions().clone() };
+    let request = request.into_inner();
+    if request == Default::default() {
+        return Err(Status::invalid_argument(
+            "nothing to wait for; name services, or send the `wait` of a DeployStackResponse",
+        ));
+    }
+    let written = request.since.as_ref().map_or(Time(0), value::time);
+    let mut ids = BTreeSet::new();
+    let mut targets = Vec::new();
+    for name in BTreeSet::from_iter(request.services) {
+        let target = Target::written_at(source.service(&name).await?, written);
+        if ids.insert(target.id().to_owned()) && target.scheduled().is_none() {
+            targets.push(target);
+        }
+    }
+    let progress = watch::Sender::new(WaitDeploymentResponse::default());
+    let shown = progress.subscribe();
+    // The stream is polled outside of the call, but must keep its rights.
+    let actor = ACTOR.try_with(Clone::clone).ok().flatten();
+    let verdict =
+        Box::pin(ACTOR.scope(actor, judge(source, targets, request.restricted, progress)));
+    let answers = stream::unfold(Some((verdict, shown)), |open| async move {
+        let (mut verdict, mut shown) = open?;
+        tokio::select! {
+            last = &mut verdict => Some((last, None)),
+            Ok(()) = shown.changed() => {
+                let answer = shown.borrow_and_update().clone();
+                Some((Ok(answer), Some((verdict, shown))))
+            }
+        }
+    });
+    Ok(answers.boxed())
+}
+
+async fn judge(
+    source: AsCaller,
+    targets: Vec<Target>,
+    restricted: Option<v1::EnforcementRequest>,
+    progress: watch::Sender<WaitDeploymentResponse>,
+) -> Result<WaitDeploymentResponse, Status> {
+    let mut show = |view: &View| {
+        progress.send_replace(WaitDeploymentResponse {
+            verdict: DeploymentVerdict::Waiting.into(),
+            progress: view.lines.iter().map(text).collect(),
+            ..Default::default()
+        });
+    };
+    let services = follow(&source, targets, &mut show).await?;
+    let mut answer = WaitDeploymentResponse::default();
+    let mut converged = Vec::new();
+    for followed in &services {
+        answer.warnings.extend(followed.hazards());
+        if let Some(failure) = followed.failure() {
+            answer.failures.push(failure);
+            continue;
+        }
+        converged.push(&followed.tracker);
+        for warning in followed.warnings(&source).await {
+            answer
+                .warnings
+                .push(format!("service {}: {warning}", followed.tracker.target().name()));
+        }
+    }
+    let enforced = enforcement(&source, Vec::from_iter(restricted), Wait::ForNodes).await?;
+    for findings in [enforced, outage(&source, &converged).await?] {
+        answer.failures.extend(findings.failure);
+        answer.warnings.extend(findings.warnings);
+    }
+    let verdict = if !answer.failures.is_empty() {
+        DeploymentVerdict::Failed
+    } else if services.iter().any(Followed::is_paused) {
+        DeploymentVerdict::Paused
+    } else {
+        DeploymentVerdict::Succeeded
+    };
+    tracing::debug!(?verdict, services = services.len(), "judged a deployment");
+    answer.set_verdict(verdict);
+    Ok(answer)
+}
+
+fn text(Line { name, state, reason, .. }: &Line) -> String {
+    if reason.is_empty() {
+        format!("{name}: {state}")
+    } else {
+        format!("{name}: {state} ({reason})")
+    }
+}
+
+/// The handlers of this manager, which show only what the caller may see.
+struct AsCaller {
+    api: Api,
+    caller: Extensions,
+}
+
+impl AsCaller {
+    fn request<T>(&self, message: T) -> Request<T> {
+        Request::from_parts(Default::default(), self.caller.clone(), message)
+    }
+}
+
+#[tonic::async_trait]
+impl Source for AsCaller {
+    async fn watch(&self, request: v1::WatchRequest) -> Result<Changes, Status> {
+        Ok(WatchService::watch(&self.api, self.request(request)).await?.into_inner())
+    }
+
+    /// Only the caller can turn to another manager.
+    fn is_retryable(&self, _: &Status) -> bool {
+        false
+    }
+
+    async fn service(&self, id: &str) -> Result<v1::Service, Status> {
+        let request = self.request(v1::GetServiceRequest { service: id.to_owned() });
+        Ok(ServiceService::get(&self.api, request).await?.into_inner().service.unwrap_or_default())
+    }
+
+    async fn tasks(&self) -> Option<Vec<v1::Task>> {
+        let request = self.request(v1::ListTasksRequest::default());
+        Some(TaskService::list(&self.api, request).await.ok()?.into_inner().tasks)
+    }
+
+    async fn problems(&self, probe_services: Vec<String>) -> Result<Vec<v1::Problem>, Status> {
+        let request = self.request(v1::ListProblemsRequest { probe_services });
+        Ok(ProblemService::list(&self.api, request).await?.into_inner().problems)
+    }
+
+    async fn enforcement(
+        &self,
+        request: v1::EnforcementRequest,
+    ) -> Result<v1::EnforcementResponse, Status> {
+        Ok(PolicyService::enforcement(&self.api, self.request(request)).await?.into_inner())
+    }
+}
