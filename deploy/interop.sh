@@ -24,6 +24,7 @@ if [ ! -d $kernel ]; then
   mv $kernel.new $kernel
 fi
 deploy/docker-py.sh
+deploy/go-example.sh
 
 skipped=()
 [ -n "${STACKS:-}" ] || skipped=(--skip stack_files)

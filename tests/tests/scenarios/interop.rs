@@ -76,3 +76,28 @@ fn scenarios_of_compose() {
     let name = "interop/compose_scenarios";
     ScriptLab::new(name, 1, &["--registry-mirror=http://10.99.0.254:5000"]).run(name);
 }
+
+#[test]
+#[ignore = "interop: needs other programs"]
+fn example_in_go_logs_in_deploys_waits_and_watches() {
+    const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/go/deploy");
+    let (lab, _registry, image) = crate::team::table::cluster("go");
+    let sh = |script: &str| crate::secrets::shell(&lab, 1, script);
+    let file = "services: {web: {image: $APP, init: true, command: $RUN, deploy: {replicas: 2}}}";
+    std::fs::write(lab.dir().join("compose.yaml"), file).unwrap();
+    let key = sh("weft user add --key --managers --deploy shop ci").ok();
+    let deploy = |key: &str, project: &str, command: &str| {
+        sh(&format!(
+            "export APP={image} RUN='{command}'; weft compose -p {project} config --request | WEFT_KEY={key} {EXAMPLE}"
+        ))
+    };
+    deploy(&key, "shop", "sleep 9999").prints(&[
+        "SUCCEEDED",
+        "shop_web.2",
+        "n2 TASK_STATE_RUNNING",
+    ]);
+    deploy(&key, "shop", "false").refused(1, &["service shop_web: ", "has failed"]);
+    deploy(&key, "bank", "sleep 9999").refused(1, &["PermissionDenied"]);
+    let of_other_cluster = format!("{}{}{}", &key[..8], "0".repeat(50), &key[58..]);
+    deploy(&of_other_cluster, "shop", "sleep 9999").refused(1, &["unknown authority"]);
+}

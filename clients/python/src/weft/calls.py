@@ -115,6 +115,11 @@ def is_transient(error: errors.CallError, hosts: int) -> bool:
     return isinstance(error, errors.Unavailable) or (hosts > 1 and of_this_host)
 
 
+def is_broken(error: errors.CallError) -> bool:
+    """Returns whether gRPC may mean a broken connection by this error of a stream."""
+    return isinstance(error, errors.Cancelled | errors.Unknown | errors.Internal)
+
+
 class Retries:
     """Pauses between attempts. They go on for `seconds` after the first failure, and until each host had one."""
 

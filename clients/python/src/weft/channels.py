@@ -73,9 +73,18 @@ class Channels:
         self.current = 0
         self.cluster = endpoints[0].cluster if endpoints else None
         self.is_closed = False
+        self._endpoints = endpoints
+        #: Variables that give the program weft the same credentials.
+        self.variables: dict[str, str] = {}
 
     def __len__(self) -> int:
         return len(self._channels)
+
+    def flags(self) -> list[str]:
+        """Returns the flags that connect the program weft to the current host."""
+        endpoint = self._endpoints[self.current]
+        values = {"host": endpoint.host, "tls-ca": endpoint.ca, "tls-cert": endpoint.cert, "tls-key": endpoint.key}
+        return [f"--{name}={value}" for name, value in values.items() if value]
 
     def skip(self, failed: int) -> None:
         """Makes the host after `failed` the current one, unless another thread has already moved on."""
@@ -114,8 +123,10 @@ class Certificate:
 class UserChannels(Channels):
     """Channels of a user with a key, who logs in again before the certificate ends."""
 
-    def __init__(self, hosts: Sequence[str], log_in: Callable[[float], Certificate], retry_for: float) -> None:
+    def __init__(self, hosts: Sequence[str], log_in: Callable[[float], Certificate], retry_for: float, key: str) -> None:
         super().__init__([])
+        self._endpoints = [Endpoint(host) for host in hosts]
+        self.variables = {"WEFT_KEY": key}
         self._hosts = hosts
         self._log_in = log_in
         self._retry_for = retry_for

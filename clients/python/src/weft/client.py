@@ -7,7 +7,7 @@ import threading
 import time
 import uuid
 import warnings
-from collections.abc import Generator, Iterator, Sequence
+from collections.abc import Generator, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import replace
 from datetime import timedelta
@@ -15,7 +15,7 @@ from typing import cast, final
 
 import grpc
 
-from . import errors, faults, forward, watch
+from . import deploy, errors, faults, forward, watch
 from .calls import Calls
 from .channels import Channels, UserChannels
 from .endpoint import Endpoint, File, find
@@ -38,6 +38,7 @@ from .v1 import (
     route_pb2_grpc,
     secret_pb2_grpc,
     service_image_pb2_grpc,
+    stack_pb2,
     stack_pb2_grpc,
     team_pb2_grpc,
     trace_pb2_grpc,
@@ -77,7 +78,7 @@ def connect(
     if user_key is not None and has_credentials:
         raise errors.SettingsError("a user key excludes a context and certificate files")
     if not has_credentials and (user := _find_user(user_key, hosts)):
-        return Client(UserChannels(user.hosts, user.log_in, retry_for), retry_for)
+        return Client(UserChannels(user.hosts, user.log_in, retry_for, user.text), retry_for)
     endpoints = [Endpoint(host) for host in hosts] or [find(context)]
     endpoints = [replace(it, ca=ca or it.ca, cert=cert or it.cert, key=key or it.key) for it in endpoints]
     return Client(Channels(endpoints), retry_for)
@@ -151,6 +152,47 @@ class Client:
     def on_node(self, node: str) -> "Client":
         """Returns a client for the containers, images and volumes of another node, like `weft --node`."""
         return Client(self._channels, self._retry_for, node)
+
+    def deploy(
+        self,
+        file: File,
+        *more_files: File,
+        name: str | None = None,
+        stack: bool = False,
+        env: Mapping[str, str] | None = None,
+        prune: bool = False,
+        with_registry_auth: bool = False,
+        wait: bool = True,
+        timeout: float | None = None,
+    ) -> stack_pb2.DeployStackResponse:
+        """Deploys files like `weft compose up --no-build`, or with `stack` like `weft stack deploy`.
+
+        `env` adds variables for the files, and `prune` removes what they no longer have. With `wait`, a deployment that
+        does not succeed raises `DeploymentFailed`. It needs the program weft, in PATH or WEFT_PROGRAM.
+        """
+        deadline = None if timeout is None else time.monotonic() + timeout
+        args = deploy.arguments([file, *more_files], name, stack, prune, with_registry_auth)
+        # This moves on to a host that answers, which the program then gets.
+        self.services.List(api_pb2.ListServicesRequest(page_size=1), timeout=timeout)
+        request = deploy.convert(self._channels, args, env or {}, deadline)
+        answer, call = self.stacks.Deploy.with_call(request, timeout=deploy.left(deadline))
+        for notice in deploy.notices(answer, call):
+            warnings.warn(notice, stacklevel=2)
+        if wait:
+            self.wait(answer, timeout=deploy.left(deadline))
+        return answer
+
+    def wait(self, deployed: stack_pb2.DeployStackResponse, *, timeout: float | None = None) -> None:
+        """Waits until a deployment has succeeded or reached its `pause_after`, or raises `DeploymentFailed`."""
+        deadline = None if timeout is None else time.monotonic() + timeout
+        answer = deploy.verdict(self.stacks, self._channels, deployed.wait, self._retry_for, deadline)
+        for warning in answer.warnings:
+            warnings.warn(warning, stacklevel=2)
+        if answer.failures:
+            reasons = "\n".join(f"{failure.subject}: {failure.reason}" for failure in answer.failures)
+            error = errors.DeploymentFailed(reasons, answer.failures[0].hint)
+            error.failures = answer.failures
+            raise error
 
     def watch(
         self, *objects: str, service: str = "", from_revision: int = 0, timeout: float | None = None

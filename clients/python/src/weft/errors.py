@@ -6,11 +6,13 @@ between nodes.
 
 import shlex
 import subprocess
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import ClassVar, cast
 
 import grpc
 from google.rpc import error_details_pb2, status_pb2  # type: ignore[import-untyped]
+
+from .v1.stack_pb2 import DeploymentFailure
 
 
 class Error(Exception):
@@ -24,6 +26,16 @@ class Error(Exception):
 
 class SettingsError(Error):
     """A host, context or certificate file is missing or invalid."""
+
+
+class FileRefused(Error):
+    """A Compose or stack file was not converted to a request. Nothing has changed."""
+
+
+class DeploymentFailed(Error):
+    """The managers have accepted a deployment, but it has not succeeded."""
+
+    failures: Sequence[DeploymentFailure] = ()
 
 
 class LabError(Error):

@@ -5,7 +5,7 @@ import time
 from collections.abc import Generator, Iterator
 
 from . import errors
-from .calls import Retries, is_transient
+from .calls import Retries, is_broken, is_transient
 from .channels import Channels
 from .v1.api_pb2 import WATCH_KIND_BOOKMARK, WatchRequest, WatchResponse
 from .v1.api_pb2_grpc import WatchServiceStub
@@ -61,11 +61,8 @@ def resumed(
             # A watch that has worked once is never given up.
             if position.received > received:
                 retries = Retries(math.inf, len(channels))
-            # gRPC reports some broken connections with these codes.
-            is_broken = position.received > received and isinstance(
-                error, errors.Cancelled | errors.Unknown | errors.Internal
-            )
-            if channels.is_closed or not (is_broken or is_transient(error, len(channels))):
+            has_broken = position.received > received and is_broken(error)
+            if channels.is_closed or not (has_broken or is_transient(error, len(channels))):
                 raise
             channels.skip(host)
             if not retries.pause(deadline) or channels.is_closed:
