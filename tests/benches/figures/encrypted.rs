@@ -50,7 +50,6 @@ struct NamedPath<'a> {
 }
 
 pub fn run(bench: &Bench) {
-    let load = load();
     let ours = bench.ours_in(wire::lab("bench-encrypted"), 1);
     let encrypted = prepare(&*ours, "encrypted", "10.72.0.0/24", "10.72.0.", &["-o", "encrypted"]);
     let encrypted = match encrypted {
@@ -78,7 +77,7 @@ pub fn run(bench: &Bench) {
     }
     let all: Vec<&Lab> = [ours.lab()].into_iter().chain(&labs).collect();
     measure(&mut paths, &all);
-    report(bench, &paths, load);
+    report(bench, &paths);
 }
 
 impl<'a> NamedPath<'a> {
@@ -153,11 +152,9 @@ fn measure_in_turns(
     }
 }
 
-fn report(bench: &Bench, paths: &[NamedPath<'_>], load: f64) {
-    let mut notes = vec![format!(
-        "{RUNS} runs of one flow and {FEW} of the other measurements, in turns; load {load:.1} at the start and {:.1} at the end.",
-        self::load()
-    )];
+fn report(bench: &Bench, paths: &[NamedPath<'_>]) {
+    let mut notes =
+        vec![format!("{RUNS} runs of one flow and {FEW} of the other measurements, in turns.")];
     notes.extend(paths.iter().filter_map(|named| {
         named.path.as_ref().err().map(|said| format!("{} is left out: {said}.", named.name))
     }));
@@ -186,10 +183,4 @@ fn row(named: &NamedPath<'_>) -> Vec<String> {
         found.large.show("thousand/s"),
         found.round_trip.show("ms"),
     ]
-}
-
-/// Returns the load average of the last minute.
-pub fn load() -> f64 {
-    let text = std::fs::read_to_string("/proc/loadavg").expect("/proc is mounted");
-    text.split(' ').next().and_then(|word| word.parse().ok()).unwrap_or(f64::NAN)
 }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use crate::{
     cluster::Cluster,
-    encrypted::{load, wire},
+    encrypted::wire,
     figure::Bench,
     manual_overlay::ManualOverlay,
     report::Row,
@@ -14,7 +14,6 @@ use crate::{
 const PORT: u16 = 5201;
 
 pub fn run(bench: &Bench) {
-    let load = load();
     let ours = bench.ours("bench-flow", 1, 1);
     let peer = bench.peer("bench-flow-peer", 1, 1);
     let manual = ManualOverlay::new("bench-flow-hand");
@@ -35,7 +34,7 @@ pub fn run(bench: &Bench) {
             Row::ratio("against Docker Swarm's overlay", "Gbit/s", ours, peer),
             Row::ratio("the same on a network with a VIP", "Gbit/s", with_vip, peer),
         ],
-        &[format!("{}; load {load:.2} at the start.", stream::method())],
+        &[format!("{}.", stream::method())],
     );
 }
 

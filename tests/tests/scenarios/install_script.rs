@@ -17,8 +17,8 @@ sha256sum weft-* >SHA256SUMS"#;
 const SERVE: &str = r#"
 ip link set lo up
 busybox httpd
-RELEASE=http://127.0.0.1/release
-get() { curl -fsSL "$RELEASE/install.sh" | sh -s -- --prefix 'my home' "$@"; }"#;
+DOWNLOADS=http://127.0.0.1/release
+get() { curl -fsSL "$DOWNLOADS/install.sh" | sh -s -- --prefix 'my home' "$@"; }"#;
 
 struct Machine(TempDir);
 
@@ -55,42 +55,42 @@ fn each_machine_gets_its_program() {
     let installed = |line| {
         machine.sh(&format!("{line} >&2; cd my*; echo $(bin/weft; ls -A bin; ls lib/weft)")).ok()
     };
-    assert_eq!(installed("get $RELEASE"), "x86_64 weft");
+    assert_eq!(installed("get $DOWNLOADS"), "x86_64 weft");
     machine.sh(r"sed -i 's/^\S*/\U&/; s/  / */; s/$/\r/' release/SHA256SUMS").ok();
     assert_eq!(
-        installed("MACHINE=aarch64 get $RELEASE/ --all"),
+        installed("MACHINE=aarch64 get $DOWNLOADS/ --all"),
         "aarch64 weft SHA256SUMS weft-aarch64 weft-amd64.deb weft-x86_64"
     );
     machine.sh("sed -i /deb/d release/SHA256SUMS").ok();
     assert_eq!(
-        installed("SYSTEM=Darwin MACHINE=arm64 get $RELEASE"),
+        installed("SYSTEM=Darwin MACHINE=arm64 get $DOWNLOADS"),
         "macos-arm64 weft SHA256SUMS weft-aarch64 weft-macos-arm64 weft-x86_64"
     );
 }
 
 #[test]
 fn busybox_alone_is_enough() {
-    let script = "mkdir box; busybox --install -s box; PATH=$PWD/box sh release/install.sh --prefix=home $RELEASE; home/bin/weft";
+    let script = "mkdir box; busybox --install -s box; PATH=$PWD/box sh release/install.sh --prefix=home $DOWNLOADS; home/bin/weft";
     assert_eq!(Machine::new().sh(script).ok().lines().last(), Some(std::env::consts::ARCH));
 }
 
 #[test]
 fn failures_leave_the_former_program() {
     let machine = Machine::new();
-    machine.sh("MACHINE=aarch64 get $RELEASE").ok();
+    machine.sh("MACHINE=aarch64 get $DOWNLOADS").ok();
     let files = || machine.sh("find my* -type f -exec sha256sum {} +").ok();
     let before = files();
     for (script, error) in [
         ("get", "the address of the release is missing"),
-        ("get $RELEASE --prefix", "needs a directory"),
+        ("get $DOWNLOADS --prefix", "needs a directory"),
         ("get release", "not a URL"),
-        ("get $RELEASE/v2", "cannot download"),
-        ("MACHINE=armv7l get $RELEASE", "no binary for Linux armv7l"),
-        ("SYSTEM=Darwin get $RELEASE", "does not list weft-macos-x86_64"),
-        ("echo >>release/weft-amd64.deb; get --all $RELEASE", "the checksum of weft-amd64.deb"),
-        ("echo false >>release/weft-x86_64; get $RELEASE", "the checksum of weft-x86_64"),
-        ("(cd release; sha256sum weft-* >SHA256SUMS); get $RELEASE", "does not run here"),
-        ("mkdir 'my home/bin/.weft-install'; get $RELEASE", "weft cluster upgrade"),
+        ("get $DOWNLOADS/v2", "cannot download"),
+        ("MACHINE=armv7l get $DOWNLOADS", "no binary for Linux armv7l"),
+        ("SYSTEM=Darwin get $DOWNLOADS", "does not list weft-macos-x86_64"),
+        ("echo >>release/weft-amd64.deb; get --all $DOWNLOADS", "the checksum of weft-amd64.deb"),
+        ("echo false >>release/weft-x86_64; get $DOWNLOADS", "the checksum of weft-x86_64"),
+        ("(cd release; sha256sum weft-* >SHA256SUMS); get $DOWNLOADS", "does not run here"),
+        ("mkdir 'my home/bin/.weft-install'; get $DOWNLOADS", "weft cluster upgrade"),
     ] {
         let output = machine.sh(script);
         assert!(
