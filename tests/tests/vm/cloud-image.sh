@@ -39,7 +39,7 @@ archive=$(apt-get indextargets --format '$(LABEL) $(REPO_URI)' | awk '$1 == "Deb
 # The index of unstable expires after a week, and a snapshot is good enough. Its signature is still checked.
 unshare --mount-proc --pid --fork --kill-child mmdebstrap --quiet --mode=root --variant=essential --include="$packages" \
   --aptopt='Acquire::Check-Valid-Until "false"' \
-  --dpkgopt=path-exclude=/usr/share/{man,locale,doc}/'*' $suite "$root" "${archive:-http://deb.debian.org/debian}"
+  --dpkgopt=path-exclude=/usr/share/{man,locale,doc}/'*' "$suite" "$root" "${archive:-http://deb.debian.org/debian}"
 
 echo '/dev/vda1 / ext4 defaults 0 0' >"$root/etc/fstab"
 rm -f "$root"/etc/ssh/ssh_host_* "$root/etc/hostname"
