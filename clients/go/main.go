@@ -95,6 +95,9 @@ func deploy(ctx context.Context, stacks weft.StackServiceClient, request *weft.D
 	}
 	for _, change := range deployed.Changes {
 		warn(change.Notices)
+		if change.Action == weft.StackAction_STACK_ACTION_IN_USE {
+			log.Printf("warning: %s %s is still in use, and is not removed yet", change.Kind, change.Name)
+		}
 	}
 	return deployed, nil
 }

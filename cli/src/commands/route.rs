@@ -1,16 +1,15 @@
 //! `weft route ...`
 
-use std::time::Duration;
-
 use futures::{StreamExt as _, stream};
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use weft_client::{Client, call, request_id};
 use weft_docker_types::{
     filter::Filters,
     row::{Columns, Row},
     text::{escape::what, time},
 };
+use weft_manager_converge::{ORDERED_WITHIN, readiness};
 use weft_operations::routes::{certificate_text, target_text};
 use weft_proto::v1;
 
@@ -20,6 +19,7 @@ use super::{
     details, guards,
     notices::{print_notices, warn},
     route_traffic, service, style,
+    verdict::Managers,
 };
 use crate::{
     args::{
@@ -35,11 +35,6 @@ const COLUMNS: Columns = Columns {
     more: &[],
     id: "Name",
 };
-/// Longest wait for certificates whose orders go well.
-const ORDERED_WITHIN: Duration = Duration::from_secs(120);
-/// Time for which a problem must last: the first packets to a new task can be lost.
-const PROBLEM_LASTS: Duration = Duration::from_secs(4);
-const POLL: Duration = Duration::from_millis(200);
 
 pub async fn run(client: &Client, command: RouteCommand, context: &mut Context<'_>) -> Result {
     match command {
@@ -143,17 +138,9 @@ async fn check(
     name: &str,
     deadline: Instant,
 ) -> Result<v1::CheckRouteResponse> {
-    let mut first_problem = None;
-    loop {
-        let request = v1::CheckRouteRequest { route: name.to_owned() };
-        let answer = call!(client, what, routes.check(request))?;
-        first_problem = first_problem.or(Some(Instant::now())).filter(|_| !answer.ordering);
-        let lasts = first_problem.is_some_and(|since| since.elapsed() > PROBLEM_LASTS);
-        if answer.problem.is_empty() || lasts || Instant::now() > deadline {
-            return Ok(answer);
-        }
-        sleep(POLL).await;
-    }
+    Ok(readiness(&Managers(client), name, deadline)
+        .await
+        .map_err(|status| client.refused(what, &status))?)
 }
 
 async fn retry(client: &Client, name: &str, context: &mut Context<'_>) -> Result {

@@ -33,6 +33,13 @@ impl Source for Managers<'_> {
         Ok(self.0.services().get(request).await?.into_inner().service.unwrap_or_default())
     }
 
+    async fn check_route(
+        &self,
+        request: v1::CheckRouteRequest,
+    ) -> Result<v1::CheckRouteResponse, Status> {
+        retry!(self.0, routes.check(request)).await
+    }
+
     async fn tasks(&self) -> Option<Vec<v1::Task>> {
         pages!(self.0, "service ps", tasks, v1::ListTasksRequest::default()).ok()
     }

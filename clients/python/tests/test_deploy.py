@@ -45,6 +45,18 @@ def test_verdict_is_about_this_deployment_only(lab: weft.Lab, file: Path) -> Non
         with pytest.raises(errors.DeploymentFailed, match="service shop_web: .*roll"):
             lab.client.wait(bad, timeout=TIMEOUT)
     assert not lab.client.deploy(file, name="shop", timeout=TIMEOUT).changes
+    # This removes the status of the rollback.
+    lab.exec("n1", "weft", "service", "scale", "shop_web=2")
+    with pytest.raises(errors.DeploymentFailed, match="after this deployment"):
+        lab.client.wait(bad, timeout=TIMEOUT)
+
+
+def test_route_that_does_not_answer_is_a_warning(lab: weft.Lab, file: Path) -> None:
+    lab.client.deploy(file, name="site", timeout=TIMEOUT)
+    lab.exec("n1", "weft", "route", "create", "-d", "--no-tls", "site.test", "site_web:80")
+    wait = stack_pb2.WaitDeploymentRequest(services=["site_web"])
+    with pytest.warns(match="http://site.test is not ready"):
+        lab.client.wait(stack_pb2.DeployStackResponse(wait=wait), timeout=TIMEOUT)
 
 
 def test_request_is_that_of_the_command_line(lab: weft.Lab, file: Path) -> None:

@@ -2,7 +2,7 @@
 //! runs it too, so that it also works with managers that lack that call.
 //!
 //! Reading order: `track` judges one service, `waiter` adds the stream and the time limits, and
-//! `outage` and `enforcement` check what the states of tasks do not show.
+//! `outage`, `route` and `enforcement` check what the states of tasks do not show.
 
 #![forbid(unsafe_code)]
 
@@ -10,6 +10,7 @@ mod ends;
 mod enforcement;
 mod left_out;
 mod outage;
+mod route;
 mod source;
 mod summary;
 mod time_limit;
@@ -19,6 +20,7 @@ mod waiter;
 pub use ends::{finished, since};
 pub use enforcement::{NEW_RULES, Wait, enforcement};
 pub use outage::outage;
+pub use route::{ORDERED_WITHIN, readiness};
 pub use source::{Changes, Findings, Source};
 pub use track::{Goal, Line, Target, Tracker, Verdict, View};
 pub use waiter::{Followed, follow};

@@ -15,6 +15,10 @@ pub trait Source: Sync {
     async fn service(&self, id: &str) -> Result<v1::Service, Status>;
     /// Returns the tasks of all services, if the managers answer.
     async fn tasks(&self) -> Option<Vec<v1::Task>>;
+    async fn check_route(
+        &self,
+        request: v1::CheckRouteRequest,
+    ) -> Result<v1::CheckRouteResponse, Status>;
     async fn problems(&self, probe_services: Vec<String>) -> Result<Vec<v1::Problem>, Status>;
     async fn enforcement(
         &self,

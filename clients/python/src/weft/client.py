@@ -91,6 +91,8 @@ def _find_user(given: str | None, hosts: Sequence[str]) -> UserKey | None:
         hosts = [named]
     applies = all(host.startswith("tcp://") for host in hosts) if hosts else not os.environ.get("WEFT_CONTEXT")
     text = os.environ.get("WEFT_KEY")
+    if text == "" and applies:
+        warnings.warn("WEFT_KEY is empty, so the client uses other credentials", stacklevel=3)
     return UserKey.parse(text, hosts) if text and applies else None
 
 

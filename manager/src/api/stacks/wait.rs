@@ -6,22 +6,29 @@ use futures::{
     StreamExt as _,
     stream::{self, BoxStream},
 };
-use tokio::sync::watch;
+use tokio::{sync::watch, time::Instant};
 use tonic::{Extensions, Request, Status};
 use weft_manager_converge::{
-    Changes, Followed, Line, Source, Target, View, Wait, enforcement, follow, outage,
+    Changes, Followed, Line, ORDERED_WITHIN, Source, Target, Tracker, View, Wait, enforcement,
+    follow, outage, readiness,
 };
 use weft_model::Time;
 use weft_proto::{
     convert::value,
     v1::{
         self, DeploymentVerdict, WaitDeploymentResponse, policy_service_server::PolicyService,
-        problem_service_server::ProblemService, service_service_server::ServiceService,
-        task_service_server::TaskService, watch_service_server::WatchService,
+        problem_service_server::ProblemService, route_service_server::RouteService,
+        service_service_server::ServiceService, task_service_server::TaskService,
+        watch_service_server::WatchService,
     },
 };
 
-use crate::{api::Api, gate::ACTOR};
+use crate::{
+    api::Api,
+    gate::{ACTOR, rule_of},
+};
+
+const ROUTES_AT_ONCE: usize = 16;
 
 pub(super) type Answers = BoxStream<'static, Result<WaitDeploymentResponse, Status>>;
 
@@ -39,8 +46,8 @@ pub(super) async fn begin(
     let written = request.since.as_ref().map_or(Time(0), value::time);
     let mut ids = BTreeSet::new();
     let mut targets = Vec::new();
-    for name in BTreeSet::from_iter(request.services) {
-        let target = Target::written_at(source.service(&name).await?, written);
+    for name in BTreeSet::from_iter(&request.services) {
+        let target = Target::written_at(source.service(name).await?, written);
         if ids.insert(target.id().to_owned()) && target.scheduled().is_none() {
             targets.push(target);
         }
@@ -49,8 +56,7 @@ pub(super) async fn begin(
     let shown = progress.subscribe();
     // The stream is polled outside of the call, but must keep its rights.
     let actor = ACTOR.try_with(Clone::clone).ok().flatten();
-    let verdict =
-        Box::pin(ACTOR.scope(actor, judge(source, targets, request.restricted, progress)));
+    let verdict = Box::pin(ACTOR.scope(actor, judge(source, targets, request, progress)));
     let answers = stream::unfold(Some((verdict, shown)), |open| async move {
         let (mut verdict, mut shown) = open?;
         tokio::select! {
@@ -67,7 +73,7 @@ pub(super) async fn begin(
 async fn judge(
     source: AsCaller,
     targets: Vec<Target>,
-    restricted: Option<v1::EnforcementRequest>,
+    request: v1::WaitDeploymentRequest,
     progress: watch::Sender<WaitDeploymentResponse>,
 ) -> Result<WaitDeploymentResponse, Status> {
     let mut show = |view: &View| {
@@ -82,7 +88,7 @@ async fn judge(
     let mut converged = Vec::new();
     for followed in &services {
         answer.warnings.extend(followed.hazards());
-        if let Some(failure) = followed.failure() {
+        if let Some(failure) = followed.failure().or_else(|| undone(&followed.tracker, &request)) {
             answer.failures.push(failure);
             continue;
         }
@@ -93,10 +99,13 @@ async fn judge(
                 .push(format!("service {}: {warning}", followed.tracker.target().name()));
         }
     }
-    let enforced = enforcement(&source, Vec::from_iter(restricted), Wait::ForNodes).await?;
+    let enforced = enforcement(&source, Vec::from_iter(request.restricted), Wait::ForNodes).await?;
     for findings in [enforced, outage(&source, &converged).await?] {
         answer.failures.extend(findings.failure);
         answer.warnings.extend(findings.warnings);
+    }
+    if answer.failures.is_empty() && source.may_check_routes() {
+        answer.warnings.extend(unready_routes(&source, &converged).await?);
     }
     let verdict = if !answer.failures.is_empty() {
         DeploymentVerdict::Failed
@@ -108,6 +117,35 @@ async fn judge(
     tracing::debug!(?verdict, services = services.len(), "judged a deployment");
     answer.set_verdict(verdict);
     Ok(answer)
+}
+
+/// Finds a service that has converged to something else than was deployed. Its status may no longer tell.
+fn undone(tracker: &Tracker, request: &v1::WaitDeploymentRequest) -> Option<v1::DeploymentFailure> {
+    let service = tracker.service();
+    let deployed = *request.spec_versions.get(&service.id)?;
+    let name = tracker.target().name();
+    (service.stopped || service.spec_version != deployed).then(|| v1::DeploymentFailure {
+        subject: format!("service {name}"),
+        reason: "it was rolled back, updated or stopped after this deployment".to_owned(),
+        hint: format!("weft service ps {name}"),
+    })
+}
+
+/// These are no failures: names are often pointed to the nodes afterwards.
+async fn unready_routes(source: &AsCaller, converged: &[&Tracker]) -> Result<Vec<String>, Status> {
+    let deadline = Instant::now() + ORDERED_WITHIN;
+    let mut checks = Vec::new();
+    for spec in converged.iter().flat_map(|tracker| &tracker.service().spec) {
+        checks.extend(spec.routes.iter().map(|route| readiness(source, &route.name, deadline)));
+    }
+    let mut checks = stream::iter(checks).buffered(ROUTES_AT_ONCE);
+    let mut warnings = Vec::new();
+    while let Some(v1::CheckRouteResponse { url, problem, .. }) = checks.next().await.transpose()? {
+        if !problem.is_empty() {
+            warnings.push(format!("{url} is not ready: {problem}"));
+        }
+    }
+    Ok(warnings)
 }
 
 fn text(Line { name, state, reason, .. }: &Line) -> String {
@@ -125,6 +163,13 @@ struct AsCaller {
 }
 
 impl AsCaller {
+    /// Unlike the other calls of a wait, that one needs more than the right to read.
+    fn may_check_routes(&self) -> bool {
+        rule_of("/weft.v1.RouteService/Check")
+            .zip(self.caller.get())
+            .is_some_and(|(rule, caller)| rule.admits(caller))
+    }
+
     fn request<T>(&self, message: T) -> Request<T> {
         Request::from_parts(Default::default(), self.caller.clone(), message)
     }
@@ -144,6 +189,13 @@ impl Source for AsCaller {
     async fn service(&self, id: &str) -> Result<v1::Service, Status> {
         let request = self.request(v1::GetServiceRequest { service: id.to_owned() });
         Ok(ServiceService::get(&self.api, request).await?.into_inner().service.unwrap_or_default())
+    }
+
+    async fn check_route(
+        &self,
+        request: v1::CheckRouteRequest,
+    ) -> Result<v1::CheckRouteResponse, Status> {
+        Ok(RouteService::check(&self.api, self.request(request)).await?.into_inner())
     }
 
     async fn tasks(&self) -> Option<Vec<v1::Task>> {
