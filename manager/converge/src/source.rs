@@ -1,4 +1,4 @@
-//! What a wait asks the cluster, and what it finds.
+//! The API calls that the wait for a deployment needs, and the result type of its checks.
 
 use futures::stream::BoxStream;
 use tonic::Status;
