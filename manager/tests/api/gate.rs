@@ -91,7 +91,7 @@ fn allowed(path: &str) -> &'static str {
         | ("weft.v1.PolicyService", "List" | "Enforcement")
         | ("weft.v1.DeviceService", "List" | "Get")
         | ("weft.v1.RouteService", "List" | "Get" | "Logs")
-        | ("weft.v1.StackService", "History")
+        | ("weft.v1.StackService", "History" | "Wait")
         | ("weft.v1.PluginService" | "weft.v1.FaultService", "List" | "Get")
         | ("weft.v1.BindingService", "List" | "Locate")
         | ("weft.v1.ServiceService", "List" | "Get" | "Logs")
