@@ -8,28 +8,27 @@ use clap::Command;
 pub use examples::EXAMPLES;
 
 /// Groups whose commands each get a line.
-const DESCRIBED: [(&str, &str); 5] = [
+const DESCRIBED: [(&str, &str); 4] = [
     ("Common commands", "run ps exec logs images"),
     (
         "Cluster commands",
-        "cluster node service stack compose route secret config policy device fault",
+        "cluster node service stack compose route secret config policy device fault user alert",
     ),
-    ("Management commands", "container image network volume plugin context system daemon lab"),
-    ("Team commands", "user alert audit"),
-    ("Diagnostic commands", "doctor top ui trace flows capture events inspect info"),
+    ("Management commands", "container image network volume context system daemon lab"),
+    ("Diagnostic commands", "doctor top ui trace flows capture events audit"),
 ];
 
 /// Groups whose commands are only named.
-const NAMED: [(&str, &str); 3] = [
+const NAMED: [(&str, &str); 2] = [
     (
-        "Short for 'weft container COMMAND'",
-        "commit cp create diff export kill pause port rename restart rm start stats stop unpause \
-         update wait",
+        "Short for 'weft container COMMAND' or 'weft image COMMAND'",
+        "commit cp create diff export history kill load pause port pull push rename restart rm rmi \
+         save start stats stop tag unpause update wait",
     ),
-    ("Short for 'weft image COMMAND'", "history load pull push rmi save tag"),
     (
         "Other commands",
-        "attach completion detach import login logout man p2p port-forward schema version",
+        "attach completion detach import info inspect login logout man p2p plugin port-forward \
+         schema version",
     ),
 ];
 
