@@ -84,8 +84,8 @@ pub async fn resolve(
     };
     if answer.missing && missing == Missing::Refuse {
         let why = format!("image {} was not found in the registry or on any node", one_line(image));
-        let hint = "check the name; if the image will be pushed or loaded later, use \
-                    --no-resolve-image, or --resolve-image never for a stack";
+        let hint = "check the name, or push the image; to deploy before it exists, use \
+                    service create or update with --no-resolve-image, or stack deploy --resolve-image never";
         return Err(CliError::refused(what, why).or_hint(hint));
     }
     if !answer.warning.is_empty() {
