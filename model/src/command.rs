@@ -177,9 +177,9 @@ pub enum UpdateKind {
     Resume,
     /// An update of a spec that is still held back. The spec that serves stays the previous one.
     Supersede,
-    /// Like `Supersede`, for a change that takes rules away. The previous spec loses them too, because
-    /// its tasks still serve.
-    Restrict,
+    /// A change that replaces no task, during an update. The previous spec stays the target of a
+    /// rollback, and gets the change too.
+    Amend,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

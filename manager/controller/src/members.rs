@@ -200,7 +200,12 @@ pub fn notices(state: &State, service: &Service) -> Vec<String> {
     let mut notices = Vec::from_iter(
         wait.map(|Wait { obstacle, .. }| format!("{}; {}", obstacle.reason, obstacle.hint)),
     );
+    // During an update, the previous spec is scaled too.
+    let occupied = BTreeSet::from_iter(
+        state.tasks_of(service.id).filter(|task| serves(state, task)).map(|task| task.slot),
+    );
     let before = service.previous.as_ref().and_then(|previous| previous.mode.replicas());
+    let before = before.max(u32::try_from(occupied.len()).ok());
     if let Some((before, after)) = before.zip(service.spec.mode.replicas())
         && (1..before).contains(&after)
     {

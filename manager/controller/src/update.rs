@@ -136,7 +136,7 @@ fn pause(draft: &mut Draft, service: &Service, update: &UpdateStatus, cause: &st
 
 /// Returns false if the former spec cannot be restored, for example because a secret was removed.
 fn roll_back(draft: &mut Draft, service: &Service, cause: &str) -> bool {
-    // After a later change such as scaling, the previous spec has the failing release too.
+    // If a manager before 0.5.0 has scaled the service since, the previous spec has the failing release too.
     let former = service.previous.clone().filter(|previous| {
         service.release_on_trial().is_some() && !previous.makes_same_tasks(&service.spec)
     });

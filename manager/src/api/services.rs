@@ -13,7 +13,7 @@ use weft_model::{
     Command, Service, ServiceId, State, Task, access,
     command::UpdateKind,
     object::{StackRelease, UpdateState},
-    spec::{ServicePort, ServiceSpec, rules::NetworkRules},
+    spec::{ServicePort, ServiceSpec},
 };
 use weft_proto::{
     convert::{
@@ -258,15 +258,19 @@ pub(super) fn requested_update(
     let expect = (request.version != 0).then_some(request.version);
     let kind = match resumes(state, service, &spec) {
         true => UpdateKind::Resume,
-        false if supersedes(state, service, &spec) => {
-            let restricts = spec.makes_same_tasks(&service.spec)
-                && !access::wider(&spec.rules, &service.spec.rules).is_empty()
-                && state.supports(NetworkRules::RESTRICT_LEVEL);
-            if restricts { UpdateKind::Restrict } else { UpdateKind::Supersede }
-        }
+        false if amends(state, service, &spec) => UpdateKind::Amend,
+        false if supersedes(state, service, &spec) => UpdateKind::Supersede,
         false => UpdateKind::Update,
     };
     update(state, service, spec, expect, kind)
+}
+
+/// Returns whether a spec leaves an update as it is that may still be rolled back.
+fn amends(state: &State, service: &Service, spec: &ServiceSpec) -> bool {
+    (service.release_on_trial().is_some() || supersedes(state, service, spec))
+        && spec.makes_same_tasks(&service.spec)
+        && service.previous.as_ref().is_some_and(|previous| !previous.makes_same_tasks(spec))
+        && state.supports(ServiceSpec::AMEND_LEVEL)
 }
 
 /// Returns whether a spec replaces one that is held back while tasks of the previous spec serve.

@@ -301,9 +301,6 @@ impl NetworkRules {
         }
     }
 
-    /// Level that allows [`crate::command::UpdateKind::Restrict`].
-    pub const RESTRICT_LEVEL: crate::schema::Level = 4;
-
     /// Repeats the change from the `old` rules to the `new` ones.
     pub(crate) fn follow(&mut self, old: &Self, new: &Self) {
         if self.audit || old.audit {

@@ -71,9 +71,9 @@ impl State {
         let mut next = Service::clone(&service);
         next.meta.touch(self.now);
         // The spec before the paused update stays the target of a rollback.
-        if kind == UpdateKind::Restrict {
+        if kind == UpdateKind::Amend {
             if let Some(previous) = &mut next.previous {
-                Arc::make_mut(previous).rules.follow(&service.spec.rules, &spec.rules);
+                Arc::make_mut(previous).amend(&service.spec, spec);
             }
         } else if !matches!(kind, UpdateKind::Resume | UpdateKind::Supersede)
             && !service.spec.differs_only_in_deployed(spec)
@@ -126,7 +126,7 @@ impl State {
                 UpdateKind::Update
                 | UpdateKind::Resume
                 | UpdateKind::Supersede
-                | UpdateKind::Restrict => (UpdateState::Updating, "update in progress"),
+                | UpdateKind::Amend => (UpdateState::Updating, "update in progress"),
                 UpdateKind::Rollback => (UpdateState::RollbackStarted, "rollback in progress"),
             };
             let message = message.to_owned();

@@ -44,6 +44,28 @@ fn bad_releases_leave_the_good_tasks_running() {
 }
 
 #[test]
+fn changes_during_a_bad_release_outlast_its_rollback() {
+    let lab = Lab::cluster("amend", 1, 0);
+    let sh = |script: &str| shell(&lab, 1, script);
+    sh(&format!(
+        "mkdir flags; weft service create --name web --label old=1 --update-failure-action rollback \
+         --mount type=bind,src=$PWD/flags,dst=/flags --rollback-monitor 100ms \
+         --health-cmd 'test -z $SICK || test ! -e /flags/fail' --health-interval 200ms --health-retries 1 \
+         $IMAGE sh -c '{POLITE}'
+         weft service update -d --update-monitor 1h --env-add SICK=1 --label-add release=bad web
+         weft service scale -d web=2
+         weft service update -d --label-rm old --label-add new=1 web
+         touch flags/fail"
+    ))
+    .ok();
+    eventually("the good release runs, with the later changes", TIMEOUT, || {
+        sh("weft service inspect -f '{{.UpdateStatus.State}} {{json .Spec.Labels}}' web")
+            .is(r#"rollback_completed {"new":"1"}"#)?;
+        sh("weft service ls --format '{{.Replicas}}'").is("2/2")
+    });
+}
+
+#[test]
 fn job_that_ends_during_a_health_check_has_finished() {
     let lab = Lab::cluster("probe-at-end", 1, 0);
     let script = "weft service create -d --name job --mode replicated-job --replicas 6 --restart-condition none \
