@@ -218,6 +218,17 @@ fn cluster_works_behind_firewalld_with_default_settings() {
 }
 
 #[test]
+fn bus_without_firewalld_is_no_fault() {
+    let lab = Lab::new("only-a-bus", 1);
+    let host = lab.host(1);
+    host.ufw();
+    host.start();
+    host.cli("cluster init --advertise-addr 10.99.0.1").ok();
+    let said = host.cli("doctor");
+    assert!(said.stdout.contains("firewall:") && !said.stdout.contains("D-Bus"), "{said}");
+}
+
+#[test]
 fn cluster_works_behind_ufw_after_the_printed_commands() {
     let lab = Lab::new("ufw", 2);
     let _outside =

@@ -18,7 +18,7 @@ use tokio::{sync::watch, time::timeout};
 use tokio_util::task::AbortOnDropHandle;
 use zbus::{
     Connection, DynamicType, Message, MessageStream, OwnedObjectPath, OwnedVariant, Type, Variant,
-    message,
+    fdo, message,
 };
 
 use super::Ports;
@@ -129,6 +129,15 @@ impl Firewalld {
                 method: method.to_owned(),
                 why: why.unwrap_or_else(|| name.to_string()),
             }),
+            // These have a type of their own, and mean that firewalld is absent or older.
+            Err(zbus::Error::FDO(error))
+                if matches!(
+                    *error,
+                    fdo::Error::NameHasNoOwner(_) | fdo::Error::UnknownMethod(_)
+                ) =>
+            {
+                Err(Error::Refused { method: method.to_owned(), why: error.to_string() })
+            }
             answer => Ok(answer?),
         }
     }
