@@ -72,6 +72,11 @@ pub(crate) fn prepare(vms: &[(&str, &Vm, &Path)]) -> Result {
         }
     }
     tool::require(&tools)?;
+    for (node, vm, _) in vms {
+        if let Image::Cloud(image) = &vm.image {
+            cloud::check_whole(node, &image.file)?;
+        }
+    }
     let needed: u64 = vms.iter().map(|(_, vm, _)| vm.memory_mib).sum();
     if let Some(free) = available_mib().filter(|free| needed > *free) {
         let why = format!("{needed} MiB do not fit into {free} MiB of free memory");
@@ -132,19 +137,28 @@ fn use_cached_image(dir: &Path, node: &str, recipe: &Recipe) -> Result {
 /// Waits until a VM whose supervisor listens has booted, and its daemon has started or ended.
 /// Returns the end of the log of a daemon that has ended.
 pub(crate) fn wait(what: &str, dir: &Path, vm: &Vm) -> Result<String> {
+    if vm.image.recipe().is_none() {
+        let console = dir.join(qemu::LOG);
+        let _ = writeln!(
+            io::stderr(),
+            "{what}: a cloud image may take minutes to boot; its console is in {}",
+            console.display()
+        );
+    }
     let command: &[_] =
         if vm.has_daemon { &["/bin/sh", "/.lab/daemon", "wait"] } else { &["true"] };
     exec::output(dir, command).map_err(|_| {
         let log = fs::read(dir.join(qemu::LOG)).unwrap_or_default();
-        let log = String::from_utf8_lossy(&log);
+        let log = anstream::adapter::strip_str(&String::from_utf8_lossy(&log)).to_string();
         let lines = Vec::from_iter(log.lines());
         for line in &lines[lines.len().saturating_sub(TAIL)..] {
             let _ = writeln!(io::stderr(), "{}", one_line(line.trim_end()));
         }
-        Error::new(what, "the VM did not boot").hint(match vm.image {
-    Image::Debian(_) => "the end of its console is above",
-    Image::Cloud(_) => "the end of its console is above; the image needs cloud-init and systemd, and `firmware` if it boots only with UEFI",
-})
+        let mut hint = "the end of its console is above".to_owned();
+        if vm.image.recipe().is_none() {
+            hint += "; the image needs cloud-init and systemd, and `firmware` if it boots only with UEFI";
+        }
+        Error::new(what, "the VM did not boot").hint(hint)
     })
 }
 

@@ -65,7 +65,11 @@ async fn serve(
         link::API => tokio::net::UnixStream::connect(daemon).await?,
         link::EXEC => {
             let (near, far) = UnixStream::pair()?;
-            thread::spawn(move || session::run(&far));
+            thread::spawn(move || {
+                if let Err(error) = session::run(&far) {
+                    eprintln!("the lab's agent cannot run a command: {error}");
+                }
+            });
             asynchronous(near)?
         }
         link::POWER_OFF => {

@@ -59,7 +59,9 @@ impl Card {
             if let Some(gateway) = gateway {
                 subnet["gateway"] = json!(gateway);
             }
-            if let Some(server) = self.name_server.filter(|_| own.addr().is_ipv4()) {
+            // Without any name server, netplan holds up each boot for two minutes. The router refuses queries at once.
+            let server = self.name_server.map(IpAddr::from).or(*gateway);
+            if let Some(server) = server.filter(|server| server.is_ipv4() == own.addr().is_ipv4()) {
                 subnet["dns_nameservers"] = json!([server]);
             }
             subnet

@@ -20,6 +20,8 @@ use crate::error::{About as _, Error, Result};
 const STAMP: &str = "image.stamp";
 const LEAST_BYTES: u64 = 16 << 30;
 const SECTOR: usize = 512;
+/// Exit codes of `qemu-img check`: no fault, only unused clusters, and a format without a check.
+const USABLE: [i32; 3] = [0, 3, 63];
 
 #[derive(Debug, PartialEq)]
 pub(crate) struct Disk {
@@ -53,6 +55,20 @@ impl Disk {
         }
         sector.ends_with(&[0x55, 0xaa]).then_some(Self { format: "raw", bytes: length })
     }
+}
+
+/// Refuses an image that is cut off or lacks its backing file. It would hang at some point of its boot.
+pub(super) fn check_whole(node: &str, image: &Path) -> Result {
+    let what = format!("node {node}");
+    let output = tool::QEMU_IMG.command().args(["check", "-q"]).arg(image).output().about(&what)?;
+    if output.status.code().is_some_and(|code| USABLE.contains(&code)) {
+        return Ok(());
+    }
+    let said = String::from_utf8_lossy(&output.stderr);
+    let why =
+        format!("cannot use {}: {}", image.display(), said.lines().next().unwrap_or_default());
+    Err(Error::new(what, why)
+        .hint("the image must be complete and not in use; download or copy it again"))
 }
 
 /// Creates the node's disk, which stores only what differs from the image.

@@ -23,8 +23,8 @@ use super::{
 
 /// The supervisor's socket for commands, in the VM's directory.
 pub(super) const SOCKET: &str = "exec.sock";
-/// A command waits while its VM boots, which is slow on a busy emulator.
-pub(super) const BOOT_TIMEOUT: Duration = Duration::from_secs(600);
+/// A command waits while its VM boots, which is slowest for a cloud image on a busy emulator.
+pub(super) const BOOT_TIMEOUT: Duration = Duration::from_secs(1800);
 const RESIZE_INTERVAL: Duration = Duration::from_millis(200);
 /// The exit code of a process that SIGPIPE has ended.
 const BROKEN_PIPE: u8 = 141;

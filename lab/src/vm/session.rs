@@ -46,8 +46,8 @@ struct Ends {
 pub(super) fn run(client: &UnixStream) -> io::Result<()> {
     let Frame::Start { command: words, terminal } = Frame::read(client)? else { return Ok(()) };
     // The shell finds the program, and reports a missing one with the usual exit code.
-    let mut command = Command::new("/bin/busybox");
-    command.arg("setsid").args(terminal.as_ref().map(|_| "-c"));
+    let mut command = Command::new("setsid");
+    command.args(terminal.as_ref().map(|_| "-c"));
     command.args(["/bin/sh", "-c", "exec \"$@\"", "sh"]);
     command.args(words.iter().map(|word| OsStr::from_bytes(word)));
     command.env_clear().envs([("PATH", PATH), ("HOME", "/root")]).current_dir("/root");
@@ -107,8 +107,9 @@ fn file(descriptor: impl Into<OwnedFd>) -> File {
 }
 
 fn resize(terminal: &str, Size { rows, columns }: Size) {
-    let mut stty = Command::new("/bin/busybox");
-    stty.args(["stty", "-F", terminal, "rows", &rows.to_string(), "cols", &columns.to_string()]);
+    let mut stty = Command::new("stty");
+    stty.env("PATH", PATH);
+    stty.args(["-F", terminal, "rows", &rows.to_string(), "cols", &columns.to_string()]);
     let _ = stty.stderr(Stdio::null()).status();
 }
 

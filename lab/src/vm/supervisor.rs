@@ -22,6 +22,8 @@ use super::{
 const KVM_TIMEOUT: Duration = Duration::from_secs(30);
 /// The same for a cloud image, which starts many more services.
 const CLOUD_KVM_TIMEOUT: Duration = Duration::from_secs(180);
+/// The time for an emulated boot of the lab's own images.
+const EMULATOR_TIMEOUT: Duration = Duration::from_secs(600);
 /// A cloud image may reboot before it runs cloud-init, for example after it has labelled its files.
 const CLOUD_REBOOTS: u32 = 2;
 /// This file in the VM's directory says that KVM has failed.
@@ -57,7 +59,7 @@ pub(super) async fn run(machine: &Machine, socket: &Path) -> io::Result<()> {
             early_reboots -= 1;
         } else if !supervisor.booted {
             if accelerator == Accelerator::Emulator {
-                return Err(io::Error::other("the VM has stopped while it booted"));
+                return Err(io::Error::other("the VM has not finished its boot"));
             }
             eprintln!("the VM does not boot with KVM, so it is emulated");
             fs::write(NO_KVM, "")?;
@@ -81,10 +83,16 @@ impl Supervisor {
         let timeout = match accelerator {
             Accelerator::Kvm if machine.image.recipe().is_some() => KVM_TIMEOUT,
             Accelerator::Kvm => CLOUD_KVM_TIMEOUT,
+            Accelerator::Emulator if machine.image.recipe().is_some() => EMULATOR_TIMEOUT,
             Accelerator::Emulator => exec::BOOT_TIMEOUT,
         };
         let agent = tokio::select! {
-            agent = tokio::time::timeout(timeout, greet(&port)) => agent.ok().and_then(Result::ok),
+            agent = tokio::time::timeout(timeout, greet(&port)) => {
+                if agent.is_err() {
+                    eprintln!("the lab's agent has not started within {} seconds", timeout.as_secs());
+                }
+                agent.ok().and_then(Result::ok)
+            }
             () = events.until_exit() => None,
             _ = self.terminate.recv() => {
                 self.stopping = true;

@@ -2,7 +2,8 @@
 # Builds a cloud image from Debian's packages, unless FILE exists: a disk with GRUB and cloud-init.
 #
 #   cloud-image.sh unstable FILE   with the programs in which Ubuntu differs from Debian
-#   cloud-image.sh selinux FILE    Debian 13 with an enforced SELinux policy, as Rocky has one
+#   cloud-image.sh selinux FILE    Debian 13 with SELinux, as Rocky has it. Debian's policy stops cloud-init, so
+#                                  it boots permissive; run `setenforce 1` afterwards
 set -euo pipefail
 variant=$1 image=$2
 mkdir -p "$(dirname "$image")"
@@ -10,7 +11,7 @@ exec 9>"$image.lock"
 flock 9
 [ ! -e "$image" ] || exit 0
 
-packages=apt,mount,login,systemd-sysv,systemd-resolved,dbus,udev,kmod,procps,iproute2,iputils-ping,e2fsprogs,ca-certificates
+packages=apt,mount,login,passwd,systemd-sysv,systemd-resolved,dbus,udev,kmod,procps,iproute2,iputils-ping,e2fsprogs,ca-certificates
 packages+=,openssh-server,cloud-init,netplan.io,grub-pc-bin,initramfs-tools,zstd,linux-image-cloud-amd64
 # The second line only speeds up the emulator.
 options='root=/dev/vda1 ro console=ttyS0 quiet'
@@ -20,13 +21,14 @@ case $variant in
     suite=sid
     packages+=,sudo-rs,rust-coreutils,needrestart,apparmor
     finish='ln -s /usr/lib/cargo/bin/coreutils/* /usr/local/bin/; ln -s /usr/bin/sudo-rs /usr/local/bin/sudo'
+    # An emulator takes minutes to compile these profiles, whose programs are not installed.
+    finish+='; find /etc/apparmor.d -maxdepth 1 -type f -delete'
     ;;
   selinux)
     suite=trixie
     packages+=,sudo,selinux-policy-default
     options+=' security=selinux'
-    finish='sed -i s/^SELINUX=.*/SELINUX=enforcing/ /etc/selinux/config
-      setfiles -F /etc/selinux/default/contexts/files/file_contexts /'
+    finish='setfiles -F /etc/selinux/default/contexts/files/file_contexts /'
     ;;
   *) echo "error: unknown variant $variant" >&2 && exit 2 ;;
 esac

@@ -38,8 +38,18 @@ fn mistakes_are_refused_before_anything_is_created() {
         up.env("WEFT_LAB_CACHE", lab.path("cache"));
         up
     };
+    let damage = "yes | head -c 1M >text; qemu-img convert -O qcow2 text cut; truncate -s 600K cut
+        qemu-img create -q -f qcow2 -u -F raw -b gone orphan 1M";
+    Output::of(
+        std::process::Command::new("sh").args(["-ec", damage]).current_dir(lab.path(".")),
+        &[damage],
+    )
+    .ok();
     for (node, words) in [
         ("vm: debian-99", &["lab.yml:3", "no such system", "debian-13"][..]),
+        ("vm: {image: text}", &["lab.yml:3", "neither a qcow2 image"]),
+        ("vm: {image: cut}", &["node n2", "must be complete"]),
+        ("vm: {image: orphan}", &["node n2", "backing file"]),
         ("memory: 1g", &["lab.yml:3", "only a VM", "vm: debian-13"]),
         ("vm: debian-13, memory: 512", &["lab.yml:3", "at least 192m"]),
         ("vm: debian-13, memory: 900t", &["do not fit", "memory"]),

@@ -231,6 +231,7 @@ fn tutorial_works_on_stand_ins_for_ubuntu_and_rocky() {
     laptop
         .sh("ssh me@n3 'sudo --version; sudo install --version' 2>&1")
         .prints(&["sudo-rs", "uutils"]);
+    lab.sh("n2", "setenforce 1").ok();
     laptop.sh("ssh root@n2 getenforce").prints(&["Enforcing"]);
     crate::tutorial::follow_all(&laptop, &ca);
 }
