@@ -203,5 +203,6 @@ impl Worker {
         if let Some(traffic) = self.traffic() {
             traffic.save();
         }
+        self.context.names.stop_if_spare().await;
     }
 }

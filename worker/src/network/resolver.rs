@@ -16,6 +16,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     io,
     net::IpAddr,
+    path::PathBuf,
     sync::{Arc, Mutex},
 };
 
@@ -25,7 +26,10 @@ use weft_worker_runtime::DnsSockets;
 
 use self::connection::{Connection, Served, Wanted};
 pub(crate) use self::{answers::Usage, keeper::Keeper};
-use crate::mutex::lock;
+use crate::{
+    helper::{Kind, Supervisor},
+    mutex::lock,
+};
 
 #[derive(Debug, Default)]
 pub struct Resolver {
@@ -34,6 +38,8 @@ pub struct Resolver {
     /// Locked for the whole of a call.
     connection: Mutex<Option<Connection>>,
     error: Mutex<Option<String>>,
+    /// The run directory, while no rule needs the process.
+    spare: Mutex<Option<PathBuf>>,
 }
 
 impl Resolver {
@@ -79,6 +85,15 @@ impl Resolver {
         wanted.sandboxes.remove(key);
         wanted.removed.insert(key.to_owned());
         self.changed.notify_one();
+    }
+
+    /// Stops a process without sandboxes when the daemon ends. It would exit by itself, but cannot remove its cgroup.
+    pub(crate) async fn stop_if_spare(&self) {
+        let is_unused = lock(&self.wanted).sandboxes.is_empty();
+        let spare = lock(&self.spare).take();
+        if is_unused && let Some(run_dir) = spare {
+            Supervisor::new(Kind::Resolver, &run_dir).stop().await;
+        }
     }
 
     /// Returns the counters since the start of the process. Blocks.

@@ -86,6 +86,7 @@ impl Keeper {
             self.last_needed = Some(Instant::now());
         }
         let is_kept = self.last_needed.is_some_and(|last| last.elapsed() < CHECK);
+        *lock(&self.resolver.spare) = (!self.rules_need_it()).then(|| self.run_dir.clone());
         let result = if is_kept {
             self.update().await
         } else {
@@ -125,12 +126,15 @@ impl Keeper {
     }
 
     fn is_needed(&self) -> bool {
-        !lock(&self.resolver.wanted).sandboxes.is_empty()
-            || match &self.rules {
-                // The queries of a job that has ended are still to be recorded.
-                Some(rules) => !rules.sandboxes.is_empty() || !rules.counted.is_empty(),
-                None => self.supervisor.is_used(),
-            }
+        !lock(&self.resolver.wanted).sandboxes.is_empty() || self.rules_need_it()
+    }
+
+    fn rules_need_it(&self) -> bool {
+        match &self.rules {
+            // The queries of a job that has ended are still to be recorded.
+            Some(rules) => !rules.sandboxes.is_empty() || !rules.counted.is_empty(),
+            None => self.supervisor.is_used(),
+        }
     }
 
     async fn update(&mut self) -> io::Result<()> {
