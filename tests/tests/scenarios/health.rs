@@ -61,9 +61,9 @@ fn only_healthy_tasks_receive_requests_and_unhealthy_ones_are_replaced() {
     lab.network("shop", "10.20.0.0/24");
     let clients = lab.clients("shop");
     let image = lab.image();
-    // The server ignores SIGTERM, so that an unhealthy task still responds for some seconds.
+    // The server ignores SIGTERM, so that an unhealthy task still responds until the test kills it.
     let mut create = vec!["service", "create", "-d", "--name", "web", "--replicas", "2"];
-    create.extend(["--network", "shop", "--restart-delay", "100ms", "--stop-grace-period", "5s"]);
+    create.extend(["--network", "shop", "--restart-delay", "100ms", "--stop-grace-period", "2m"]);
     create.extend(CHECK);
     create.extend([image.as_str(), "peer", "serve", "80"]);
     host.weft(&create).ok();
@@ -121,6 +121,7 @@ fn only_healthy_tasks_receive_requests_and_unhealthy_ones_are_replaced() {
             }
         });
     }
+    host.sh(&format!("kill -KILL {}", both[0].pid().expect("the container runs"))).ok();
     let why = "task: unhealthy container (exit code 1): not well yet";
     eventually("the reason of the failure is shown", PATIENCE, || {
         let found = tasks(host, "web")?;
@@ -129,8 +130,9 @@ fn only_healthy_tasks_receive_requests_and_unhealthy_ones_are_replaced() {
     });
     eventually("the unhealthy task is replaced", PATIENCE, || {
         let found = tasks(host, "web")?;
+        let containers = lab.hosts().flat_map(|host| host.containers("web")).count();
         match found.iter().filter(|task| task[1].starts_with("Starting")).count() {
-            1 => Ok(()),
+            1 if containers == 2 => Ok(()),
             _ => Err(format!("{found:?}")),
         }
     });
