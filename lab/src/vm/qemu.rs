@@ -105,6 +105,8 @@ impl Machine {
                 // A boot loader with a graphical menu may not start without a screen.
                 if image.arch == Arch::Amd64 {
                     qemu.args(["-device", "VGA"]);
+                    // Without a bootable disk, the BIOS would wait forever.
+                    qemu.args(["-boot", "reboot-timeout=0"]);
                 }
                 if let Some(firmware) = &image.firmware {
                     qemu.arg("-bios").arg(firmware);

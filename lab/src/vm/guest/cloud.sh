@@ -7,7 +7,8 @@ options=ro
 # SELinux lets no service run a file without a label.
 [ ! -e /sys/fs/selinux/enforce ] || options=ro,context=system_u:object_r:bin_t:s0
 mkdir -p /.lab /etc/tmpfiles.d
-echo "LABEL=$1 /.lab ext4 $options 0 0" >>/etc/fstab
+# A busy emulator may need more than systemd's 90 seconds to find the disk, and would end in emergency mode.
+echo "LABEL=$1 /.lab ext4 $options,x-systemd.device-timeout=0 0 0" >>/etc/fstab
 mount /.lab
 cat /.lab/hosts >/etc/hosts
 # The lab may copy files to /tmp, which systemd would cover or empty. An empty file masks a unit or a rule.
