@@ -175,7 +175,7 @@ pub enum UpdateKind {
     Rollback,
     /// A change that leads to the same tasks, and continues a paused update.
     Resume,
-    /// An update of a spec that is still held back. The spec that serves stays the previous one.
+    /// An update of a spec that is still held back or on trial. The spec before it stays the previous one.
     Supersede,
     /// A change that replaces no task, during an update. The previous spec stays the target of a
     /// rollback, and gets the change too.

@@ -55,11 +55,13 @@ pub(crate) fn takes_global_task(state: &State, service: &Service, node: &Node) -
 enum Worth {
     Unplaced,
     NotServing,
+    /// New slots copy a task of the release before the canary, so one of those must stay.
+    Canary,
     Leaving,
     Serving,
 }
 
-/// Returns `count` slots to remove: first those that do not serve, then those on the fullest nodes,
+/// Returns `count` slots to remove: first those that do not serve, then canaries, then those on the fullest nodes,
 /// then those with the highest numbers.
 fn least_needed(state: &State, service: &Service, slots: &Slots, count: usize) -> BTreeSet<Slot> {
     // A leader of an earlier release would close the gaps between the numbers by new tasks.
@@ -98,9 +100,11 @@ fn least_needed(state: &State, service: &Service, slots: &Slots, count: usize) -
 }
 
 fn worth(state: &State, service: &Service, task: Option<&Arc<Task>>) -> Worth {
+    let has_canaries = service.release_on_trial().is_some_and(|update| update.pause_after > 0);
     match task.filter(|task| task.node.is_some()) {
         None => Worth::Unplaced,
         Some(task) if !serves(state, task) => Worth::NotServing,
+        Some(task) if has_canaries && slots::is_current(service, task) => Worth::Canary,
         Some(task) if must_move(state, service, task) => Worth::Leaving,
         Some(_) => Worth::Serving,
     }

@@ -13,7 +13,7 @@ use weft_model::{
     Command, Service, ServiceId, State, Task, access,
     command::UpdateKind,
     object::{StackRelease, UpdateState},
-    spec::{ServicePort, ServiceSpec},
+    spec::{FailureAction, ServicePort, ServiceSpec},
 };
 use weft_proto::{
     convert::{
@@ -154,6 +154,7 @@ impl ServiceService for Api {
             state.confine(&mut previous);
             writers::claim_again(state, &mut previous).map_err(|error| refused(&error))?;
             notices = state.leave_moved_routes(&mut previous, &|_| true);
+            notices.extend(undone_rollback(&service));
             if keep_restrictions {
                 notices.extend(access::keep_restrictions(&mut previous, &service.spec));
             }
@@ -260,6 +261,7 @@ pub(super) fn requested_update(
         true => UpdateKind::Resume,
         false if amends(state, service, &spec) => UpdateKind::Amend,
         false if supersedes(state, service, &spec) => UpdateKind::Supersede,
+        false if interrupts_trial(state, service, &spec) => UpdateKind::Supersede,
         false => UpdateKind::Update,
     };
     update(state, service, spec, expect, kind)
@@ -271,6 +273,18 @@ fn amends(state: &State, service: &Service, spec: &ServiceSpec) -> bool {
         && spec.makes_same_tasks(&service.spec)
         && service.previous.as_ref().is_some_and(|previous| !previous.makes_same_tasks(spec))
         && state.supports(ServiceSpec::AMEND_LEVEL)
+}
+
+/// Returns whether a spec replaces a release that may still be rolled back automatically. That release has
+/// not passed, so no rollback must lead to it.
+fn interrupts_trial(state: &State, service: &Service, spec: &ServiceSpec) -> bool {
+    let is_judged = service.spec.update.failure_action == FailureAction::Rollback
+        || service.spec.max_errors_ppm.is_some();
+    is_judged
+        && service.release_on_trial().is_some()
+        && !spec.makes_same_tasks(&service.spec)
+        && service.previous.as_ref().is_some_and(|previous| !previous.makes_same_tasks(spec))
+        && state.supports(StackRelease::LEVEL)
 }
 
 /// Returns whether a spec replaces one that is held back while tasks of the previous spec serve.
@@ -310,6 +324,18 @@ fn resumes(state: &State, service: &Service, spec: &ServiceSpec) -> bool {
         ..spec.clone()
     };
     service.is_paused() && repeated() == *present && state.supports(Task::HANDOVER_LEVEL)
+}
+
+/// Returns a warning for the rollback of a service whose last change was an automatic one.
+fn undone_rollback(service: &Service) -> Option<String> {
+    let states = [UpdateState::RollbackStarted, UpdateState::RollbackCompleted];
+    let status = service.update.as_ref().filter(|status| states.contains(&status.state))?;
+    // Only an automatic rollback has a cause.
+    let (_, cause) = status.message.split_once(": ")?;
+    let name = &service.spec.name;
+    Some(format!(
+        "{name} was rolled back already, so this returns to the release that has failed ({cause}); to undo it: weft service rollback {name}"
+    ))
 }
 
 /// Converts a service for the answer to a change.

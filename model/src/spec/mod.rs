@@ -1,7 +1,7 @@
 //! Specs: configuration given by users, validated on input and never changed by the system.
 
-pub(crate) mod bound;
 mod amend;
+pub(crate) mod bound;
 mod cgroup;
 pub(crate) mod constraint;
 mod container;

@@ -97,7 +97,7 @@ impl State {
             next.rebalance.clear();
         }
         if replaces && kind == UpdateKind::Rollback {
-            self.note_taken_back(&service.spec);
+            self.note_taken_back(&service);
         }
         if service.spec.primary_check != spec.primary_check {
             self.pass_on_primary_check(&next);

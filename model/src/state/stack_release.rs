@@ -84,13 +84,26 @@ impl State {
         Applied::default()
     }
 
-    /// Marks the newest release as failed if it has this spec. The next update of the service would erase
-    /// the trace of its rollback.
-    pub(super) fn note_taken_back(&mut self, spec: &ServiceSpec) {
+    /// Marks the newest release as failed if it has the service's spec. The next update of the service would
+    /// erase the trace of its rollback.
+    pub(super) fn note_taken_back(&mut self, service: &Service) {
+        let spec = &service.spec;
+        // Each deployment that has amended the update is a release with the same tasks.
+        let may_be_amended =
+            service.release_on_trial().is_some() && self.level >= ServiceSpec::AMEND_LEVEL;
+        let count = if may_be_amended { StackRelease::KEPT } else { 1 };
         let all = stack::name(&spec.labels).and_then(|stack| self.stack_releases.get_mut(stack));
-        if let Some(last) = all.and_then(|all| Arc::make_mut(all).last_mut()) {
-            last.failed |=
-                last.services.iter().any(|it| it.name == spec.name && it.makes_same_tasks(spec));
+        for release in
+            all.into_iter().flat_map(|all| Arc::make_mut(all).iter_mut().rev()).take(count)
+        {
+            if !release
+                .services
+                .iter()
+                .any(|released| released.name == spec.name && released.makes_same_tasks(spec))
+            {
+                break;
+            }
+            release.failed = true;
         }
     }
 

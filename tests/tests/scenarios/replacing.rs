@@ -55,6 +55,7 @@ fn changes_during_a_bad_release_outlast_its_rollback() {
          weft service update -d --update-monitor 1h --env-add SICK=1 --label-add release=bad web
          weft service scale -d web=2
          weft service update -d --label-rm old --label-add new=1 web
+         weft service update -d --force web
          touch flags/fail"
     ))
     .ok();
@@ -62,6 +63,52 @@ fn changes_during_a_bad_release_outlast_its_rollback() {
         sh("weft service inspect -f '{{.UpdateStatus.State}} {{json .Spec.Labels}}' web")
             .is(r#"rollback_completed {"new":"1"}"#)?;
         sh("weft service ls --format '{{.Replicas}}'").is("2/2")
+    });
+    sh("weft service rollback -d web").warns(&["the release that has failed", "unhealthy"]);
+}
+
+#[test]
+fn stack_returns_to_no_release_that_had_the_failed_tasks() {
+    const FILE: &str = "
+services:
+  web:
+    image: $IMAGE
+    init: true
+    command: [sh, -c, 'until test -e /flags/$TAG; do sleep 0.1; done; exit 1']
+    volumes: ['./flags:/flags']
+    deploy:
+      replicas: $COUNT
+      update_config: {failure_action: rollback, monitor: 1h}
+      rollback_config: {monitor: 100ms}";
+    let lab = Lab::cluster("amend-stack", 1, 0);
+    let sh = |script: &str| shell(&lab, 1, script);
+    std::fs::write(lab.dir().join("s.yml"), FILE.replace("$IMAGE", &lab.image())).unwrap();
+    sh("mkdir flags; TAG=good COUNT=1 weft stack deploy -c s.yml s
+        for count in 1 2; do TAG=bad COUNT=$count weft stack deploy -d -c s.yml s; done; touch flags/bad").ok();
+    eventually("the release is taken back", TIMEOUT, || {
+        sh("weft service inspect -f '{{.UpdateStatus.State}}' s_web").is("rollback_completed")
+    });
+    sh("weft stack rollback -d s; weft service inspect -f '{{json .Spec}}' s_web")
+        .prints(&["/flags/good"]);
+
+    sh("TAG=good COUNT=2 weft stack deploy -c s.yml s
+        for count in 2 3; do TAG=canary COUNT=$count weft stack deploy -d --pause-after 1 -c s.yml s; done
+        weft stack rollback -d s").ok();
+    sh("weft service inspect -f '{{json .Spec}}' s_web").prints(&["/flags/good"]);
+}
+
+#[test]
+fn scaling_down_and_up_does_not_spread_a_canary() {
+    let lab = Lab::cluster("scaled-canary", 1, 0);
+    let script = format!(
+        "weft service create --name web --replicas 2 --update-monitor 100ms -e TAG=old $IMAGE sh -c '{POLITE}'
+         weft service update --pause-after 1 --env-add TAG=canary web
+         weft service scale web=1; weft service scale web=2"
+    );
+    shell(&lab, 1, &script).ok();
+    eventually("both tasks have the old release", TIMEOUT, || {
+        shell(&lab, 1, "for id in $(weft ps -q); do weft exec $id sh -c 'echo $TAG'; done")
+            .is("old\nold")
     });
 }
 

@@ -165,7 +165,15 @@ fn choose<'a>(state: &'a State, stack: &str, number: u64) -> Result<&'a StackRel
     while let Some(earlier) = all.iter().find(|it| it.number == origin).and_then(|it| it.restores) {
         origin = earlier;
     }
+    // An update that was deployed twice, as with other replicas, is in two releases.
+    let is_on_trial = |spec: &Arc<ServiceSpec>| {
+        state.service_named(&spec.name).is_some_and(|service| {
+            service.release_on_trial().is_some() && spec.makes_same_tasks(&service.spec)
+        })
+    };
     all.iter()
-        .rfind(|it| it.number < origin && !it.failed)
+        .rfind(|release| {
+            release.number < origin && !release.failed && !release.services.iter().any(is_on_trial)
+        })
         .ok_or_else(|| missing("no earlier release has worked".to_owned()))
 }
