@@ -133,7 +133,8 @@ fn deployment_names_what_it_ignores_and_undoes() {
 
     sh("weft service update -d --env-add KEY=tulip app_web; weft service scale -d app_web=2").ok();
     write_stack(&lab, &stack(1, 2));
-    for (flags, verb) in [("--plan", "would undo"), ("-d", "undoes")] {
+    // The deployment waits, because scaling during its update would scale the previous spec too.
+    for (flags, verb) in [("--plan", "would undo"), ("", "undoes")] {
         let said = deploy(flags).stderr;
         let start = format!("service app_web: the file {verb} a change that was made by hand:");
         assert!(said.contains(&format!("{start} ~ mode.replicated.replicas: 2 -> 1\n")), "{said}");
