@@ -30,7 +30,7 @@ build: ## Build the binary, target/debug/weft
 	$(CARGO) build --workspace --bin weft --test program
 
 release: ## Build the release binary, target/release/weft
-	$(CARGO) build --release -p weft
+	$(CARGO) build --release -p weft --features jemalloc
 
 demo: setup build ## Start a cluster of three hosts in network namespaces
 	@$(DEMO) up
@@ -93,7 +93,7 @@ bench: setup ## Run the benchmarks and update docs/reference/benchmarks.md
 
 deb: setup-deb ## Build the Debian package, target/debian/weft_*.deb (DEBIAN=11: for that release and later)
 	options=$$([ -z "$(DEBIAN)" ] || deploy/libc.sh "$(DEBIAN)"); \
-	$(CARGO) rustc --release -p weft --bin weft -- $$options
+	$(CARGO) rustc --release -p weft --features jemalloc --bin weft -- $$options
 	@deploy/deb.sh target/release/weft $(if $(DEBIAN),--variant debian-$(DEBIAN))
 
 dist: setup-deb ## Build static programs, packages and checksums in target/dist (ARCH=x86_64, aarch64 or macos for one)

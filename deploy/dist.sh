@@ -35,7 +35,7 @@ esac
 
 # Builds the program of an architecture, and prints its path.
 build() {
-  local cargo=(cargo rustc --locked --release --package weft --bin weft) target=$1-unknown-linux-gnu
+  local cargo=(cargo rustc --locked --release --package weft --features jemalloc --bin weft) target=$1-unknown-linux-gnu
   local static=(-- -C target-feature=+crt-static)
   if [ "$1" = x86_64 ]; then
     # Only the last crate gets the flag: macros cannot be built with it.

@@ -19,7 +19,8 @@ def cargo(*arguments: str) -> str:
 
 def main() -> None:
     targets = [f"--target={target}" for target in TARGETS]
-    tree = cargo("tree", "-p", "weft", "-p", "weft-shim", "--edges=normal,no-proc-macro", "--prefix=none", *targets)
+    programs = ["--package=weft", "--package=weft-shim", "--features=weft/jemalloc"]
+    tree = cargo("tree", *programs, "--edges=normal,no-proc-macro", "--prefix=none", *targets)
     linked = {" ".join(line.split()[:2]) for line in tree.splitlines()}
     users = {(ROOT / "LICENSE").read_text().strip(): ["Weft", "the standard library of Rust"]}
     print("Weft contains these libraries. The source of each is at https://crates.io/crates/NAME.\n")

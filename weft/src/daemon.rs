@@ -17,12 +17,8 @@ const BLOCKED_CALLS: Duration = Duration::from_secs(5);
 /// Runs the daemon until it is stopped.
 pub fn run(cli: &Cli) -> Result<(), CliError> {
     let args = args(cli).ok_or_else(|| CliError::usage("daemon", "invalid flags"))?;
-    crate::memory::keep_little();
-    let runtime = runtime(
-        Builder::new_multi_thread()
-            .thread_keep_alive(crate::memory::IDLE_THREAD)
-            .on_thread_park(crate::memory::return_freed),
-    )?;
+    weft_memory::return_freed();
+    let runtime = runtime(Builder::new_multi_thread().thread_keep_alive(weft_memory::IDLE_THREAD))?;
     let ended = runtime.block_on(weft_daemon::run(args));
     runtime.shutdown_timeout(BLOCKED_CALLS);
     ended.map_err(|failure| error(&failure))

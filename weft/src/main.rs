@@ -5,7 +5,6 @@
 mod daemon;
 mod doctor;
 mod lab;
-mod memory;
 mod netplugin;
 mod reset;
 #[cfg(test)]
@@ -28,9 +27,8 @@ fn main() -> ExitCode {
     let argv: Vec<_> = std::env::args_os().collect();
     let servers =
         ["daemon", "wire", resolver::VERB, weft_edge::VERB, weft_overlay::wireguard::gateway::VERB];
-    if !argv.get(1).is_some_and(|word| servers.iter().any(|verb| word == verb)) {
-        memory::allow_huge_pages();
-    }
+    let is_server = argv.get(1).is_some_and(|word| servers.iter().any(|verb| word == verb));
+    weft_memory::allow_huge_pages(!is_server);
     if argv.get(1).is_some_and(|word| word.to_string_lossy().starts_with("__container")) {
         return weft_worker::runtime::helper::main(argv.into_iter().skip(1));
     }
@@ -58,7 +56,6 @@ fn main() -> ExitCode {
     if let [_, verb, run_dir] = &argv[..]
         && verb == resolver::VERB
     {
-        memory::keep_little();
         return resolver::main(run_dir.as_ref());
     }
     let left = process::run(&argv, weft_daemon::args::add_to);

@@ -18,6 +18,7 @@ fn containers_may_use_huge_pages_although_the_daemon_does_not() {
     let lab = Lab::alone("inside-pages", 1);
     let (host, read) = (lab.host(1), "grep THP_enabled");
     host.cli(&format!("run -d --name box {} sleep 1000", lab.image())).ok();
+    host.sh(&format!("{read} /proc/{}/status", host.pid())).prints(&["\t0"]);
     let usual = host.sh(&format!("{read} /proc/self/status")).ok();
     for process in ["1", "self"] {
         assert_eq!(host.cli(&format!("exec box {read} /proc/{process}/status")).ok(), usual);
