@@ -4,7 +4,7 @@ set -eu
 
 USAGE='usage: install.sh [--prefix DIR] [--all] ADDRESS
 
-  ADDRESS       URL of the directory with the files of a release
+  ADDRESS       URL of the directory with the files of a version
   --prefix DIR  install as DIR/bin/weft (default /usr/local)
   --all         keep the files for all servers in DIR/lib/weft (default on macOS)'
 SERVER_FILES='weft-x86_64 weft-aarch64 weft-amd64.deb weft-arm64.deb'
@@ -39,7 +39,7 @@ read_arguments() {
     shift
   done
   [ -n "$prefix" ] || fail "--prefix needs a directory" "install.sh --help"
-  [ -n "$address" ] || fail "the address of the release is missing" "install.sh --help"
+  [ -n "$address" ] || fail "the address of the downloads is missing" "install.sh --help"
 }
 
 choose_program() {
@@ -82,7 +82,7 @@ keep_server_files() {
     [ "$name" = "$program" ] || [ -z "$(listed_sum "$name")" ] || download_checked "$name"
   done
   mkdir -p "$prefix/lib/weft" || fail "cannot write to $prefix/lib" "use sudo, or --prefix ~/.local"
-  # A file of an earlier release must not stay beside the new ones.
+  # A file of an earlier version must not stay beside the new ones.
   for name in $SERVER_FILES; do rm -f "$prefix/lib/weft/$name"; done
   mv -f "$work"/weft-* "$work/SHA256SUMS" "$prefix/lib/weft"
 }
@@ -105,7 +105,7 @@ main() {
 
   download SHA256SUMS
   [ -n "$(listed_sum "$program")" ] ||
-    fail "$address/SHA256SUMS does not list $program" "use a release that was built for $machine"
+    fail "$address/SHA256SUMS does not list $program" "use a version that was built for $machine"
   download_checked "$program"
   version=$("$work/$program" --version) || fail "$program does not run here" "nothing was installed"
   if [ "$system" = Darwin ]; then

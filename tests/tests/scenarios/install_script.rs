@@ -81,7 +81,7 @@ fn failures_leave_the_former_program() {
     let files = || machine.sh("find my* -type f -exec sha256sum {} +").ok();
     let before = files();
     for (script, error) in [
-        ("get", "the address of the release is missing"),
+        ("get", "the address of the downloads is missing"),
         ("get $DOWNLOADS --prefix", "needs a directory"),
         ("get release", "not a URL"),
         ("get $DOWNLOADS/v2", "cannot download"),
