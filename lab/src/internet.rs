@@ -15,6 +15,7 @@ use crate::{
     error::{About as _, Error, Result},
     lab::Lab,
     namespaces,
+    plan::MTU,
     segment::Segment,
     site::UPLINK,
 };
@@ -27,6 +28,8 @@ const WHAT: &str = "cannot connect the lab with `internet`";
 pub(crate) fn connect(lab: &Lab, switch: Segment) -> Result {
     let subnet = SUBNET.to_string();
     let pid = switch.pid.to_string();
+    // slirp4netns ignores the segment size that a node announces.
+    let mtu = lab.plan.nodes.iter().filter_map(|node| node.mtu).min().unwrap_or(MTU).to_string();
     // It prints its settings to standard output, so the sign that it is ready needs another descriptor.
     let script = r#"exec slirp4netns --ready-fd=3 "$@" 3>&1 >/dev/null"#;
     let argv = [
@@ -36,6 +39,8 @@ pub(crate) fn connect(lab: &Lab, switch: Segment) -> Result {
         "sh",
         "--configure",
         "--disable-host-loopback",
+        "--mtu",
+        &mtu,
         "--cidr",
         &subnet,
         &pid,

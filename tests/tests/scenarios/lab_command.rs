@@ -399,12 +399,13 @@ fn nodes_reach_the_network_of_the_machine_only_on_request() {
     const MACHINE: &str = r#"
         ip link set lo up; ip address add 192.0.2.1/32 dev lo
         echo nameserver 127.0.0.53 >resolv.conf; mount --bind resolv.conf /etc/resolv.conf
-        echo outside >index.html
+        # The page fills packets, which must fit the MTU of the node.
+        { seq 5000; echo outside; } >index.html
         busybox httpd -f -p 8080 & web=$!
         python3 names.py & trap "kill $web $!" EXIT
         state() { ip -br link; ip route show table all; nft list ruleset; }
         before=$(state)
-        get() { "$0" lab exec n1 -- busybox timeout 5 busybox wget -qO- http://$1:8080 || echo closed; }
+        get() { { "$0" lab exec n1 -- busybox timeout 5 busybox wget -qO- http://$1:8080 || echo closed; } | tail -n 1; }
         OPEN=false "$0" lab up --no-context >&2; get 192.0.2.1; OPEN=false "$0" lab down >&2
         export OPEN=true
         "$0" lab up --no-context >&2; get site.example; get 198.18.255.2
@@ -421,7 +422,7 @@ while True:
     server.sendto(query[:2] + bytes([0x81, 0x80, 0, 1, 0, count, 0, 0, 0, 0]) + query[12:] + record * count, client)
 ";
     let user = User::new(
-        "internet: $OPEN\nsites: {home: {nat: home}}\nnodes: {n1: {site: home, role: none}}",
+        "internet: $OPEN\nsites: {home: {nat: home}}\nnodes: {n1: {site: home, role: none, mtu: 1400}}",
     );
     user.write("names.py", NAMES);
     let mut machine = Command::new("unshare");
