@@ -54,8 +54,8 @@ pub(crate) const STOP_TIMEOUT: Duration = Duration::from_secs(180);
 /// Lines of the console that are shown when a VM does not boot.
 const TAIL: usize = 30;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-/// The first bytes of a client of HTTP/2, with empty settings.
-const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+/// The frame of HTTP/2 that follows the preface.
+const EMPTY_SETTINGS: &[u8] = b"\0\0\0\x04\0\0\0\0\0";
 
 /// Checks that this machine can run these VMs, and builds the images that the cache lacks. Each VM
 /// comes with the name and the program of its node.
@@ -166,7 +166,7 @@ pub(crate) fn wait(what: &str, dir: &Path, vm: &Vm) -> Result<String> {
 pub(crate) fn lacks_daemon(socket: &Path) -> bool {
     let answer = UnixStream::connect(socket).and_then(|mut socket| {
         socket.set_read_timeout(Some(PROBE_TIMEOUT))?;
-        socket.write_all(PREFACE)?;
+        socket.write_all(&[link::PREFACE, EMPTY_SETTINGS].concat())?;
         socket.read_exact(&mut [0])
     });
     answer.is_err_and(|error| error.kind() != io::ErrorKind::WouldBlock)

@@ -18,15 +18,19 @@ use super::{link, session};
 
 pub(super) async fn run(daemon: &Path) -> io::Result<()> {
     let mut port = File::options().read(true).write(true).open(port()?)?;
-    port.write_all(&[link::HELLO])?;
+    port.write_all(link::HELLO)?;
     // A read of the port returns one buffer even if more are waiting, which tokio does not expect.
     let (near, far) = UnixStream::pair()?;
     copy_in_thread(port.try_clone()?, far.try_clone()?);
     copy_in_thread(far, port);
 
+    let (mut reader, writer) = asynchronous(near)?.into_split();
+    link::skip_past(&mut reader, link::PREFACE).await?;
+    let host = tokio::io::join(tokio::io::AsyncReadExt::chain(link::PREFACE, reader), writer);
+
     let mut builder = h2::server::Builder::new();
     builder.initial_window_size(link::STREAM_WINDOW).initial_connection_window_size(link::WINDOW);
-    let mut connection = builder.handshake(asynchronous(near)?).await.map_err(io::Error::other)?;
+    let mut connection = builder.handshake(host).await.map_err(io::Error::other)?;
     while let Some(stream) = connection.accept().await {
         let (request, respond) = stream.map_err(io::Error::other)?;
         tokio::spawn(serve(request, respond, daemon.to_owned()));

@@ -87,14 +87,18 @@ pub(super) fn create_disk(dir: &Path, image: &Path) -> Result {
 
 /// On top of another image, the node's disk would be corrupt.
 pub(super) fn check_unchanged(dir: &Path, node: &str, image: &Path) -> Result {
-    if stamp(image) == fs::read_to_string(dir.join(STAMP)).ok() {
+    if is_unchanged(dir, image) {
         return Ok(());
     }
     let error = Error::new(
         format!("node {node}"),
         format!("its image {} has changed or is gone", image.display()),
     );
-    Err(error.hint("put the former file back; or remove the lab, and create it again"))
+    Err(error.hint("put the former file back, with its modification time; or remove the lab, and create it again"))
+}
+
+pub(super) fn is_unchanged(dir: &Path, image: &Path) -> bool {
+    stamp(image) == fs::read_to_string(dir.join(STAMP)).ok()
 }
 
 fn stamp(image: &Path) -> Option<String> {

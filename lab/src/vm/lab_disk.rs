@@ -51,11 +51,7 @@ pub(super) fn write(dir: &Path, guest: &Guest<'_>, files: &[(String, PathBuf)]) 
         ("boot", include_str!("guest/boot.sh").to_owned()),
         ("daemon", include_str!("guest/daemon.sh").to_owned()),
         ("lab-agent.service", include_str!("guest/lab-agent.service").to_owned()),
-        // A VM without an agent is out of reach. Higher codes are signals, as of a shutdown.
-        (
-            "agent/start",
-            format!("{agent} {VERB} {AGENT} {SOCKET}\n[ $? -gt 128 ] || poweroff -f\n"),
-        ),
+        ("agent/start", start_script(&agent, guest.name)),
         ("hosts", guest.hosts.clone()),
         ("settings", settings(guest)),
         (
@@ -83,6 +79,19 @@ pub(super) fn write(dir: &Path, guest: &Guest<'_>, files: &[(String, PathBuf)]) 
         &["-O", "^has_journal,^metadata_csum,^resize_inode", "-i", "65536", "-L", LABEL],
     )?;
     fs::remove_dir_all(&stage).about(stage.display())
+}
+
+fn start_script(agent: &str, name: &str) -> String {
+    let lines = [
+        // systemd and cloud-init refuse a name with an underscore.
+        &format!("printf %s {} >/proc/sys/kernel/hostname", quoted(name)),
+        &format!("{agent} {VERB} {AGENT} {SOCKET}"),
+        // A VM whose agent cannot run is out of reach. After a signal, init starts the agent again.
+        "[ $? -gt 128 ] || poweroff -f",
+        // The host must notice the end of this agent before the next one greets it.
+        "sleep 1\n",
+    ];
+    lines.join("\n")
 }
 
 /// Adds the lab's program with this host's libraries, so that it runs on any release. Returns the
@@ -117,18 +126,18 @@ fn share(from: &Path, to: &Path) -> io::Result<()> {
 
 /// Adds the user's files, and returns the script that copies them to their places.
 fn add_files(stage: &Path, files: &[(String, PathBuf)]) -> Result<String> {
-    let mut script = String::new();
+    let mut script = include_str!("guest/copy.sh").to_owned();
     for (number, (to, from)) in files.iter().enumerate() {
         let mut copy = CP.command();
         copy.args(["-RH", "--preserve=mode,ownership,links", "--"]).arg(from);
         copy.arg(stage.join(format!("files/{number}")));
         tool::run(&mut copy, &format!("cannot copy {}", from.display()))?;
-        let (parent, source) = match from.is_dir() {
-            true => (to.as_str(), format!("{number}/.")),
-            false => (&to[..=to.rfind('/').unwrap_or_default()], number.to_string()),
+        let parent = quoted(&to[..=to.rfind('/').unwrap_or_default()]);
+        let places = format!("/.lab/files/{number} {}", quoted(to));
+        script += &match from.is_dir() {
+            true => format!("merge {places}\n"),
+            false => format!("mkdir -p {parent}\ncp -a {places}\n"),
         };
-        let (parent, to) = (quoted(parent), quoted(to));
-        script += &format!("mkdir -p {parent}\ncp -a /.lab/files/{source} {to}\n");
     }
     Ok(script)
 }

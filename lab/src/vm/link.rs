@@ -1,17 +1,20 @@
 //! Connections between the host and a VM. Each is a stream of one HTTP/2 connection on a virtio
 //! serial port, so none depends on the lab's network, and a stalled one does not hold up the others.
 
-use std::future::poll_fn;
+use std::{collections::VecDeque, future::poll_fn, io};
 
 use bytes::Bytes;
 use h2::{RecvStream, SendStream};
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
+    io::{AsyncRead, AsyncReadExt, AsyncWriteExt},
     net::UnixStream,
 };
 
-/// The agent sends this byte first, because data for a port that is not open yet can get lost.
-pub(super) const HELLO: u8 = b'!';
+/// The agent sends this first, because data for a port that is not open yet can get lost. The
+/// agents of 0.4.0 send only its last byte.
+pub(super) const HELLO: &[u8] = b"weft lab agent!";
+/// The first bytes of a client of HTTP/2.
+pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// The paths of streams: run a command, connect to the daemon, and shut the system down.
 pub(super) const EXEC: &str = "/exec";
 pub(super) const API: &str = "/api";
@@ -21,6 +24,21 @@ pub(super) const POWER_OFF: &str = "/power-off";
 pub(super) const STREAM_WINDOW: u32 = 256 << 10;
 pub(super) const WINDOW: u32 = 1 << 30;
 pub(super) const CHUNK: usize = 64 << 10;
+
+/// Reads up to the end of `marker`, and so drops what is left of the connection to an earlier agent.
+pub(super) async fn skip_past(
+    from: &mut (impl AsyncRead + Unpin),
+    marker: &[u8],
+) -> io::Result<()> {
+    let mut last = VecDeque::new();
+    while last != marker {
+        if last.len() == marker.len() {
+            last.pop_front();
+        }
+        last.push_back(from.read_u8().await?);
+    }
+    Ok(())
+}
 
 /// Copies between a socket and a stream until both directions have ended.
 pub(super) async fn join(socket: UnixStream, mut send: SendStream<Bytes>, mut recv: RecvStream) {

@@ -7,14 +7,14 @@ use bytes::Bytes;
 use h2::client::SendRequest;
 use http::Request;
 use tokio::{
-    io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
+    io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
     net::{UnixListener, UnixStream},
     process::{Child, Command},
     signal::unix::{Signal, SignalKind, signal},
 };
 
 use super::{
-    exec, link,
+    Image, cloud, exec, link,
     qemu::{self, Accelerator, Machine},
 };
 
@@ -46,6 +46,12 @@ pub(super) async fn run(machine: &Machine, socket: &Path) -> io::Result<()> {
     let mut supervisor = Supervisor { commands, api, terminate, booted: false, stopping: false };
     let mut early_reboots = if machine.image.recipe().is_some() { 0 } else { CLOUD_REBOOTS };
     loop {
+        // After a reboot, qemu opens the image again.
+        if let Image::Cloud(image) = &machine.image
+            && !cloud::is_unchanged(Path::new("."), &image.file)
+        {
+            return Err(io::Error::other("the VM stays off, because its image has changed"));
+        }
         let accelerator = match machine.may_use_kvm() && !Path::new(NO_KVM).exists() {
             true => Accelerator::Kvm,
             false => Accelerator::Emulator,
@@ -101,22 +107,36 @@ impl Supervisor {
         };
         if let Some(agent) = agent {
             self.booted = true;
-            tokio::select! {
-                served = self.serve(agent) => served.map_err(io::Error::other)?,
-                () = events.until_agent_ends() => {}
-            }
-            // Without its agent, a VM that is not shutting down can only lose its power.
-            tokio::select! {
-                () = events.until_exit() => {}
-                _ = self.terminate.recv() => self.stopping = true,
-            }
+            self.serve_agents(agent, &mut events).await?;
         }
         qemu.kill().await?;
         Ok(events.rebooted)
     }
 
+    /// Serves the agent and those that the VM starts after it, until the VM ends.
+    async fn serve_agents(&mut self, mut port: UnixStream, events: &mut Events) -> io::Result<()> {
+        loop {
+            tokio::select! {
+                biased;
+                () = events.until_agent_ends() => {}
+                served = self.serve(&mut port) => served.map_err(io::Error::other)?,
+            }
+            tokio::select! {
+                Ok(()) = link::skip_past(&mut port, link::HELLO) => {
+                    eprintln!("the lab's agent has started again");
+                }
+                () = events.until_exit() => return Ok(()),
+                // Without its agent, a VM that is not shutting down can only lose its power.
+                _ = self.terminate.recv() => {
+                    self.stopping = true;
+                    return Ok(());
+                }
+            }
+        }
+    }
+
     /// Passes connections to the agent, until qemu closes the port.
-    async fn serve(&mut self, agent: UnixStream) -> Result<(), h2::Error> {
+    async fn serve(&mut self, agent: &mut UnixStream) -> Result<(), h2::Error> {
         let mut builder = h2::client::Builder::new();
         builder.initial_window_size(link::STREAM_WINDOW);
         builder.initial_connection_window_size(link::WINDOW);
@@ -137,7 +157,7 @@ impl Supervisor {
 
 async fn greet(port: &UnixListener) -> io::Result<UnixStream> {
     let (mut agent, _) = port.accept().await?;
-    while agent.read_u8().await? != link::HELLO {}
+    link::skip_past(&mut agent, &link::HELLO[link::HELLO.len() - 1..]).await?;
     Ok(agent)
 }
 

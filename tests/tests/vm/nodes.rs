@@ -3,6 +3,7 @@
 use std::{
     fs::{self, File},
     io::{BufRead, BufReader},
+    os::unix::fs::chown,
     path::Path,
     process::{Command, Stdio},
     time::Duration,
@@ -75,13 +76,20 @@ fn mistakes_are_refused_before_anything_is_created() {
 fn commands_have_input_output_exit_code_and_terminal() {
     let lab = Lab::new();
     lab.write("added", "from outside\n");
-    let files = "{/etc/it's added: added}";
+    fs::create_dir_all(lab.path("var/lib/new")).expect("writable");
+    lab.write("var/lib/.hidden", "");
+    for dir in ["var", "var/lib", "var/lib/new"] {
+        chown(lab.path(dir), Some(7), None).expect("root");
+    }
+    let files = "{/etc/it's added: added, /var: var}";
     let keys = format!("vm: {}, bare: true, cpus: 2, memory: 300m, files: {files}", minimal());
     let lab = lab.up(&format!("nodes: {{vm1: {{{keys}}}, n2: {{role: none}}}}"));
 
     let output =
         lab.sh("vm1", "cat /etc/it* >&2; ping -c 1 -W 20 n2 >/dev/null; nproc; printf end; exit 7");
     assert_eq!((output.code, &*output.stdout, &*output.stderr), (7, "2\nend", "from outside\n"));
+    let owners = "cd /var; stat -c %u . lib lib/.hidden lib/new";
+    assert_eq!(lab.sh("vm1", owners).ok(), "0\n0\n0\n7");
     assert_eq!(lab.run(&["exec", "vm1", "--", "nonexistent"]).code, 127);
     assert_eq!(lab.sh("vm1", "kill -9 $$").code, 137);
     assert_eq!(lab.sh("vm1", "sleep 1000 & echo left").ok(), "left");
@@ -127,6 +135,30 @@ fn commands_have_input_output_exit_code_and_terminal() {
         other => Err(other.to_owned()),
     });
     lab.sh("vm1", "true").refused(125, &["it is stopped", "weft lab start"]);
+}
+
+/// Tools such as needrestart restart services, and a test of faults kills processes by their name.
+#[test]
+#[ignore = "soak: emulates machines"]
+fn vm_stays_within_reach_when_its_agent_is_restarted_or_killed() {
+    let nodes =
+        format!("vm_1: {{vm: debian-13, bare: true}}, vm_2: {{vm: {}, bare: true}}", minimal());
+    let lab = Lab::new().up(&format!("nodes: {{{nodes}}}"));
+    assert_eq!(lab.sh("vm_1", "systemctl restart lab-agent || echo refused").ok(), "refused");
+    for node in ["vm_1", "vm_2"] {
+        // Data of the old connection is left in both directions.
+        let mut busy =
+            lab.command(&["exec", node, "--", "sh", "-c", "yes ! & sleep 1; kill -9 $PPID"]);
+        busy.stdin(File::open("/dev/zero").expect("readable")).stdout(Stdio::null());
+        assert_eq!(busy.status().expect("weft starts").code(), Some(125));
+        let mut hostname = lab.command(&["exec", node, "--", "hostname"]);
+        let mut hostname = hostname.stdout(Stdio::piped()).spawn().expect("weft starts");
+        eventually("a new agent answers", PATIENCE, || {
+            hostname.try_wait().expect("a child").ok_or("the command waits".to_owned())
+        });
+        let printed = hostname.wait_with_output().expect("a child").stdout;
+        assert_eq!(String::from_utf8_lossy(&printed).trim(), node);
+    }
 }
 
 /// The only manager is a VM, and a node in namespaces is behind NAT.
@@ -274,7 +306,14 @@ fn debian_has_ipv6_an_mtu_and_a_second_card() {
 #[test]
 #[ignore = "soak: emulates machines"]
 fn cloud_image_becomes_a_node_through_cloud_init() {
-    check_cards(&cloud_image("unstable"))
-        .sh("vm1", "cat /run/cloud-init/cloud-id")
-        .prints(&["nocloud"]);
+    let lab = check_cards(&cloud_image("unstable"));
+    lab.sh("vm1", "cat /run/cloud-init/cloud-id").prints(&["nocloud"]);
+
+    // Other tests use the image, so the lab's record of it changes instead.
+    lab.write("labs/lab/nodes/vm1/image.stamp", "another");
+    let _may_be_cut_off = lab.sh("vm1", "reboot -f");
+    eventually("the VM stays off", PATIENCE, || {
+        Some(state(&lab, "vm1")).filter(|it| it != "stopped").map_or(Ok(()), Err)
+    });
+    lab.run(&["start", "vm1"]).refused(1, &["its image", "has changed"]);
 }

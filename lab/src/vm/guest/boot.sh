@@ -25,7 +25,7 @@ configure_busybox() {
   echo root:x:0: >/etc/group
   echo "${name_server:+nameserver $name_server}" >/etc/resolv.conf
   {
-    echo '::once:/bin/sh /.lab/agent/start'
+    echo '::respawn:/bin/sh /.lab/agent/start'
     [ -z "$daemon" ] || printf '%s\n' '::once:/bin/sh /.lab/daemon start' '::shutdown:/bin/sh /.lab/daemon stop'
   } >/etc/inittab
 }
