@@ -388,6 +388,11 @@ impl State {
         self.requests.get(request).map(|recorded| &recorded.outcome)
     }
 
+    /// Returns the time of an earlier write with this ID, if it is still kept.
+    pub fn recorded_at(&self, request: &RequestId) -> Option<Time> {
+        self.requests.get(request).map(|recorded| recorded.at)
+    }
+
     /// Returns the result for a write whose ID is already known: the first result if the request is
     /// the same, an error if it differs.
     pub fn repeated(&self, named: &Named) -> Option<Outcome> {

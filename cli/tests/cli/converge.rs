@@ -243,6 +243,19 @@ async fn broken_stream_resumes_and_compacted_one_restarts() {
     assert_eq!(daemon.fake.state().resumed, [0, 11, 0]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn lost_manager_leaves_the_result_unknown() {
+    let (daemon, changes) = daemon(1);
+    bookmark(&changes, 10);
+    changes.send(Err(Status::unavailable("the manager stops"))).unwrap();
+    for _ in 0..1000 {
+        daemon.fake.watch().send(Err(Status::unavailable("the manager stops"))).unwrap();
+    }
+    let found = create(&daemon).await;
+    assert_eq!(found.code, 1);
+    assert!(found.err.contains("service web: its state is unknown"), "{}", found.err);
+}
+
 #[tokio::test]
 async fn lagging_manager_does_not_end_the_wait() {
     let daemon = Daemon::start();

@@ -1,11 +1,13 @@
 """Deployments of files, and the managers' verdicts."""
 
 import os
+import uuid
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
+from google.protobuf import json_format
 
 import weft
 from weft import errors
@@ -51,6 +53,20 @@ def test_verdict_is_about_this_deployment_only(lab: weft.Lab, file: Path) -> Non
         lab.client.wait(bad, timeout=TIMEOUT)
 
 
+def test_repeated_call_does_not_get_the_verdict_of_a_later_deployment(lab: weft.Lab, file: Path) -> None:
+    def request(run: str) -> stack_pb2.DeployStackRequest:
+        command = ("weft", "stack", "config", "--request", "-c", str(file), "late")
+        printed = lab.exec("n1", "env", f"RUN={run}", *command).stdout
+        return json_format.Parse(printed, stack_pb2.DeployStackRequest(request_id=uuid.uuid4().hex))
+
+    bad, good = request("exit 3"), request("exec sleep 9999")
+    lab.client.stacks.Deploy(bad)
+    lab.client.wait(lab.client.stacks.Deploy(good), timeout=TIMEOUT)
+    lab.client.wait(lab.client.stacks.Deploy(good), timeout=TIMEOUT)
+    with pytest.raises(errors.DeploymentFailed, match="after this deployment"):
+        lab.client.wait(lab.client.stacks.Deploy(bad), timeout=TIMEOUT)
+
+
 def test_route_that_does_not_answer_is_a_warning(lab: weft.Lab, file: Path) -> None:
     lab.client.deploy(file, name="site", timeout=TIMEOUT)
     lab.exec("n1", "weft", "route", "create", "-d", "--no-tls", "site.test", "site_web:80")
@@ -66,8 +82,9 @@ def test_request_is_that_of_the_command_line(lab: weft.Lab, file: Path) -> None:
 
 def test_refusals_change_nothing(lab: weft.Lab, file: Path) -> None:
     file.write_text("services: {web: {build: .}}")
-    with pytest.raises(errors.FileRefused, match="no image yet"):
+    with pytest.raises(errors.FileRefused, match="no image yet") as refused:
         lab.client.deploy(file, name="unbuilt")
+    assert refused.value.hint and "hint:" not in refused.value.message
     with pytest.raises(errors.NotFound):
         list(lab.client.stacks.Wait(stack_pb2.WaitDeploymentRequest(services=["unbuilt_web"])))
     with pytest.raises(errors.InvalidArgument, match="nothing to wait for"):

@@ -48,6 +48,8 @@ pub struct Target {
     pub(super) is_new: bool,
     /// Whether the write only adds replicas, so that it stops no task.
     only_adds: bool,
+    /// The `spec_version` that must run in the end, if any other is a failure.
+    pub(super) expected: Option<u64>,
     goal: Goal,
 }
 
@@ -72,6 +74,7 @@ impl Target {
             is_unchanged,
             is_new: before.is_none(),
             only_adds,
+            expected: None,
             goal,
         }
     }
@@ -88,6 +91,12 @@ impl Target {
                 && service.previous_spec.is_none(),
             ..Self::new(service, None, Goal::Converge)
         }
+    }
+
+    /// For a service of a deployment, which fails if another write replaces it.
+    #[must_use]
+    pub fn expecting(self, wait: &v1::WaitDeploymentRequest) -> Self {
+        Self { expected: wait.spec_versions.get(self.id()).copied(), ..self }
     }
 
     pub fn is_unchanged(&self) -> bool {

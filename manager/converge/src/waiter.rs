@@ -45,6 +45,7 @@ pub async fn follow(
         show,
         changed: Instant::now(),
         handover: Duration::ZERO,
+        is_cut_off: false,
     };
     while waiter.run().await? == End::Stalled {
         // Without an answer, the reason of the stall is the better error.
@@ -55,6 +56,7 @@ pub async fn follow(
         }
         waiter.handover = handover;
     }
+    waiter.services.iter_mut().for_each(Followed::fail_if_undone);
     Ok(waiter.services)
 }
 
@@ -116,6 +118,21 @@ impl Followed {
         matches!(self.view.verdict, Verdict::Failed { .. })
     }
 
+    /// The service may have converged to something else than was deployed. Its status may no longer tell.
+    fn fail_if_undone(&mut self) {
+        let service = self.tracker.service();
+        let target = self.tracker.target();
+        let is_undone = target
+            .expected
+            .is_some_and(|version| service.stopped || service.spec_version != version);
+        if is_undone && !self.has_failed() {
+            self.view.verdict = Verdict::Failed {
+                why: "it was rolled back, updated or stopped after this deployment".to_owned(),
+                hint: format!("weft service ps {}", target.name()),
+            };
+        }
+    }
+
     fn is_waiting(&self) -> bool {
         self.view.verdict == Verdict::Waiting
     }
@@ -148,6 +165,8 @@ struct Waiter<'a> {
     changed: Instant,
     /// See [`time_limit::handover`].
     handover: Duration,
+    /// Whether the stream has broken, so that the views are out of date.
+    is_cut_off: bool,
 }
 
 impl Waiter<'_> {
@@ -197,6 +216,7 @@ impl Waiter<'_> {
                 Ok(stream) => self.follow(stream).await,
                 Err(status) => Err(status),
             };
+            self.is_cut_off = end.as_ref().is_err_and(|status| self.source.is_retryable(status));
             match end {
                 Ok(end) => return Ok(end),
                 Err(status) if status.code() == Code::OutOfRange => {
@@ -208,7 +228,7 @@ impl Waiter<'_> {
                     self.change_all(Tracker::removed);
                     return Ok(End::Decided);
                 }
-                Err(status) if self.source.is_retryable(&status) => {}
+                Err(_) if self.is_cut_off => {}
                 Err(status) => return Err(status),
             }
             if self.changed.elapsed() >= self.time_limit() {
@@ -312,10 +332,18 @@ impl Waiter<'_> {
 
     fn give_up(&mut self) {
         let limit = self.time_limit();
-        // The stream may have broken before the services were seen to be stable.
+        // The time may have run out before the services were seen to be stable.
         let is_blind = !self.services.iter().any(Followed::is_waiting);
         for it in self.services.iter_mut().filter(|it| !it.has_failed()) {
-            if is_blind || it.is_waiting() {
+            if self.is_cut_off {
+                it.view.verdict = Verdict::Failed {
+                    why: "its state is unknown: the manager has stopped answering".to_owned(),
+                    hint: format!(
+                        "the change is stored, and may have succeeded: weft service ps {}",
+                        it.tracker.target().name()
+                    ),
+                };
+            } else if is_blind || it.is_waiting() {
                 let (why, hint) = it.tracker.stall_reason();
                 let why = format!("not converged, no progress for {limit:?}: {why}");
                 it.view.verdict = Verdict::Failed { why, hint };

@@ -72,13 +72,7 @@ impl StackService for Api {
             // Before a retry, the deployment may already have been rolled back.
             since: answer.is_some().then(|| weft_proto::convert::value::timestamp(began)),
             restricted: manager.restrictions(),
-            spec_versions: request
-                .services
-                .iter()
-                .filter_map(|spec| present.service_named(&spec.name))
-                .filter(|service| !service.stopped)
-                .map(|service| (service.id.to_string(), service.spec_version))
-                .collect(),
+            spec_versions: wait::spec_versions(&manager, &request),
         });
         let (state, mut changes) = answer.unwrap_or_default();
         let deployed = request.services.iter().filter_map(|spec| state.service_named(&spec.name));

@@ -97,6 +97,37 @@ services:
     sh("weft service inspect -f '{{json .Spec}}' s_web").prints(&["/flags/good"]);
 }
 
+const TAGGED: &str = "
+services:
+  web:
+    image: $IMAGE
+    init: true
+    command: [sleep, '9999']
+    environment: [TAG=$TAG]
+    healthcheck: {test: [CMD, test, $TAG, '!=', unready], interval: 100ms, start_period: 1h}
+    deploy: {replicas: 2, update_config: {monitor: 100ms}}";
+
+#[test]
+fn rollback_undoes_a_canary_that_was_completed() {
+    let lab = Lab::cluster("completed-canary", 1, 0);
+    std::fs::write(lab.dir().join("s.yml"), TAGGED.replace("$IMAGE", &lab.image())).unwrap();
+    let script = "TAG=old weft stack deploy -c s.yml s
+        TAG=new weft stack deploy --pause-after 1 -c s.yml s; TAG=new weft stack deploy -c s.yml s
+        weft stack rollback -d s; weft service inspect -f '{{json .Spec}}' s_web";
+    shell(&lab, 1, script).prints(&["Release 1 of s", "TAG=old"]);
+}
+
+#[test]
+fn deployment_that_another_has_replaced_is_no_success() {
+    let lab = Lab::cluster("replaced-release", 1, 0);
+    std::fs::write(lab.dir().join("s.yml"), TAGGED.replace("$IMAGE", &lab.image())).unwrap();
+    shell(&lab, 1, "TAG=old weft stack deploy -c s.yml s").ok();
+    let script = "TAG=unready weft stack deploy -c s.yml s & first=$!
+        until weft service inspect -f '{{json .Spec}}' s_web | grep -q TAG=unready; do sleep 0.1; done
+        TAG=new weft stack deploy -d -c s.yml s; wait $first";
+    shell(&lab, 1, script).refused(1, &["service s_web", "after this deployment"]);
+}
+
 #[test]
 fn scaling_down_and_up_does_not_spread_a_canary() {
     let lab = Lab::cluster("scaled-canary", 1, 0);

@@ -98,7 +98,7 @@ pub(super) async fn send(
     let refused = |status: tonic::Status| {
         CliError::from(client.refused(deployment.origin(&status).unwrap_or(what), &status))
     };
-    let v1::DeployStackResponse { changes, places, .. } = answer.await.map_err(refused)?;
+    let v1::DeployStackResponse { changes, places, wait, .. } = answer.await.map_err(refused)?;
     for place in places.iter().filter(|_| flags.plan || !flags.wait.quiet) {
         context.line(&one_line(place))?;
     }
@@ -109,7 +109,7 @@ pub(super) async fn send(
         true => print_changes(changes, flags.plan, "file", context)?,
         false => print_made(changes, context)?,
     };
-    Ok(Deployed { request, before, pruned, in_use })
+    Ok(Deployed { request, before, expected: wait.unwrap_or_default(), pruned, in_use })
 }
 
 /// Returns the changes by hand that a deployment undoes, and why a service would not start.
@@ -130,6 +130,8 @@ fn warnings(change: &v1::StackChange, is_plan: bool, cause: &str) -> Vec<String>
 pub struct Deployed {
     request: v1::DeployStackRequest,
     before: Services,
+    /// Empty with managers before 0.5.0.
+    expected: v1::WaitDeploymentRequest,
     /// IDs of the objects that are removed, now or later.
     pruned: Vec<String>,
     /// Objects to prune when their tasks have stopped.
@@ -162,7 +164,7 @@ impl Deployed {
         flags: &DeployFlags,
         context: &mut Context<'_>,
     ) -> Result {
-        let Self { request, before, pruned, mut in_use } = self;
+        let Self { request, before, expected, pruned, mut in_use } = self;
         if flags.plan || flags.wait.detach {
             return remove::warn_in_use(&in_use, context);
         }
@@ -170,8 +172,9 @@ impl Deployed {
         for spec in &request.services {
             in_start_order(&spec.name, &mut after, &mut ordered);
         }
-        let target =
-            |(name, service)| Target::new(service, before.get::<String>(&name), Goal::Converge);
+        let target = |(name, service)| {
+            Target::new(service, before.get::<String>(&name), Goal::Converge).expecting(&expected)
+        };
         let targets = ordered.into_iter().map(target).collect();
         converge::wait(client, targets, flags.wait.quiet, context).await?;
         if !pruned.is_empty() {

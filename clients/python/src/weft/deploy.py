@@ -55,7 +55,8 @@ def convert(
         raise errors.SettingsError(f"cannot run {program}: {error}", "install Weft, or set WEFT_PROGRAM") from None
     said = done.stderr.decode(errors="replace").strip()
     if done.returncode != 0:
-        raise errors.FileRefused(said)
+        message, _, hint = said.partition("\nhint: ")
+        raise errors.FileRefused(message, hint)
     for line in said.splitlines():
         warnings.warn(line.removeprefix("warning: "), stacklevel=3)
     try:

@@ -165,15 +165,24 @@ fn choose<'a>(state: &'a State, stack: &str, number: u64) -> Result<&'a StackRel
     while let Some(earlier) = all.iter().find(|it| it.number == origin).and_then(|it| it.restores) {
         origin = earlier;
     }
+    // A deployment that only resumes an update repeats its release.
+    let mut from_origin = all.iter().rev().skip_while(|it| it.number > origin);
+    let repeated = from_origin
+        .next()
+        .and_then(|last| from_origin.take_while(|it| it.has_contents_of(last)).last());
     // An update that was deployed twice, as with other replicas, is in two releases.
     let is_on_trial = |spec: &Arc<ServiceSpec>| {
         state.service_named(&spec.name).is_some_and(|service| {
             service.release_on_trial().is_some() && spec.makes_same_tasks(&service.spec)
         })
     };
-    all.iter()
-        .rfind(|release| {
-            release.number < origin && !release.failed && !release.services.iter().any(is_on_trial)
+    let latest_before = |number: u64| {
+        all.iter().rfind(|release| {
+            release.number < number && !release.failed && !release.services.iter().any(is_on_trial)
         })
+    };
+    repeated
+        .and_then(|first| latest_before(first.number))
+        .or_else(|| latest_before(origin))
         .ok_or_else(|| missing("no earlier release has worked".to_owned()))
 }

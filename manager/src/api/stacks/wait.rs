@@ -1,6 +1,6 @@
 //! `StackService.Wait`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures::{
     StreamExt as _,
@@ -12,7 +12,7 @@ use weft_manager_converge::{
     Changes, Followed, Line, ORDERED_WITHIN, Source, Target, Tracker, View, Wait, enforcement,
     follow, outage, readiness,
 };
-use weft_model::Time;
+use weft_model::{Service, Time, stack};
 use weft_proto::{
     convert::value,
     v1::{
@@ -26,11 +26,44 @@ use weft_proto::{
 use crate::{
     api::Api,
     gate::{ACTOR, rule_of},
+    manager::Manager,
+    shared::parse_request_id,
 };
 
 const ROUTES_AT_ONCE: usize = 16;
+/// The versions of a spec begin at 1.
+const NO_VERSION: u64 = 0;
 
 pub(super) type Answers = BoxStream<'static, Result<WaitDeploymentResponse, Status>>;
+
+/// Returns the versions that a deployment has given its services. Before the answer, and above all
+/// before that to a repeated call, another write may have replaced them.
+pub(super) fn spec_versions(
+    manager: &Manager,
+    request: &v1::DeployStackRequest,
+) -> BTreeMap<String, u64> {
+    let state = manager.core.store.view();
+    let id = parse_request_id(&request.request_id).ok().flatten();
+    let written = id.and_then(|id| state.recorded_at(&id));
+    let is_replaced = |service: &Service| {
+        let releases = state.stack_releases(stack::name(&service.spec.labels).unwrap_or_default());
+        let own = releases.iter().rfind(|release| Some(release.time) == written);
+        own.iter()
+            .flat_map(|release| &release.services)
+            .any(|spec| spec.name == service.spec.name && !spec.makes_same_tasks(&service.spec))
+    };
+    let present = manager.view();
+    request
+        .services
+        .iter()
+        .filter_map(|spec| present.service_named(&spec.name))
+        .filter(|service| !service.stopped)
+        .map(|service| {
+            let version = if is_replaced(service) { NO_VERSION } else { service.spec_version };
+            (service.id.to_string(), version)
+        })
+        .collect()
+}
 
 pub(super) async fn begin(
     api: &Api,
@@ -47,7 +80,7 @@ pub(super) async fn begin(
     let mut ids = BTreeSet::new();
     let mut targets = Vec::new();
     for name in BTreeSet::from_iter(&request.services) {
-        let target = Target::written_at(source.service(name).await?, written);
+        let target = Target::written_at(source.service(name).await?, written).expecting(&request);
         if ids.insert(target.id().to_owned()) && target.scheduled().is_none() {
             targets.push(target);
         }
@@ -88,7 +121,7 @@ async fn judge(
     let mut converged = Vec::new();
     for followed in &services {
         answer.warnings.extend(followed.hazards());
-        if let Some(failure) = followed.failure().or_else(|| undone(&followed.tracker, &request)) {
+        if let Some(failure) = followed.failure() {
             answer.failures.push(failure);
             continue;
         }
@@ -117,18 +150,6 @@ async fn judge(
     tracing::debug!(?verdict, services = services.len(), "judged a deployment");
     answer.set_verdict(verdict);
     Ok(answer)
-}
-
-/// Finds a service that has converged to something else than was deployed. Its status may no longer tell.
-fn undone(tracker: &Tracker, request: &v1::WaitDeploymentRequest) -> Option<v1::DeploymentFailure> {
-    let service = tracker.service();
-    let deployed = *request.spec_versions.get(&service.id)?;
-    let name = tracker.target().name();
-    (service.stopped || service.spec_version != deployed).then(|| v1::DeploymentFailure {
-        subject: format!("service {name}"),
-        reason: "it was rolled back, updated or stopped after this deployment".to_owned(),
-        hint: format!("weft service ps {name}"),
-    })
 }
 
 /// These are no failures: names are often pointed to the nodes afterwards.
