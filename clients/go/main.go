@@ -86,19 +86,24 @@ func deploy(ctx context.Context, stacks weft.StackServiceClient, request *weft.D
 	if err != nil {
 		return nil, err
 	}
+	var notices []string
 	for _, value := range header.Get("weft-access-bin") {
 		access := &weft.AccessChange{}
 		if err := proto.Unmarshal([]byte(value), access); err != nil {
 			return nil, err
 		}
-		warn(access.Notices)
+		notices = append(notices, access.Notices...)
 	}
 	for _, change := range deployed.Changes {
-		warn(change.Notices)
+		notices = append(notices, change.Notices...)
+		for _, undone := range change.Undone {
+			log.Printf("warning: %s %s: the file undoes a change that was made by hand: %s", change.Kind, change.Name, undone.Path)
+		}
 		if change.Action == weft.StackAction_STACK_ACTION_IN_USE {
 			log.Printf("warning: %s %s is still in use, and is not removed yet", change.Kind, change.Name)
 		}
 	}
+	warn(notices)
 	return deployed, nil
 }
 
@@ -166,8 +171,13 @@ func requestID() string {
 	return hex.EncodeToString(id)
 }
 
+// warn prints each text once.
 func warn(texts []string) {
+	printed := map[string]bool{}
 	for _, text := range texts {
-		log.Print("warning: ", text)
+		if !printed[text] {
+			log.Print("warning: ", text)
+		}
+		printed[text] = true
 	}
 }

@@ -51,6 +51,21 @@ with pytest.raises(errors.Unauthenticated, match="weft user renew"):
     run_as_new_user(lab, "ci", code)
 
 
+def test_program_gets_a_host_with_its_port(lab: weft.Lab) -> None:
+    code = """
+host = "tcp://" + key.split("@")[1]
+assert weft.connect(host.removesuffix(":2377"))._channels.flags() == [f"--host={host}"]
+"""
+    run_as_new_user(lab, "short", code)
+
+
+def test_variable_that_displaces_the_key_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("WEFT_KEY", KEY)
+    monkeypatch.setenv("WEFT_HOST", "unix:///nonexistent")
+    with pytest.warns(match="WEFT_KEY is ignored, because WEFT_HOST is set"):
+        weft.connect().close()
+
+
 def test_certificate_is_renewed_and_serves_on_if_that_fails(lab: weft.Lab) -> None:
     code = """
 client = weft.connect()

@@ -83,7 +83,8 @@ class Channels:
     def flags(self) -> list[str]:
         """Returns the flags that connect the program weft to the current host."""
         endpoint = self._endpoints[self.current]
-        values = {"host": endpoint.host, "tls-ca": endpoint.ca, "tls-cert": endpoint.cert, "tls-key": endpoint.key}
+        host = with_port(endpoint.host)
+        values = {"host": host, "tls-ca": endpoint.ca, "tls-cert": endpoint.cert, "tls-key": endpoint.key}
         return [f"--{name}={value}" for name, value in values.items() if value]
 
     def skip(self, failed: int) -> None:
@@ -156,11 +157,16 @@ class UserChannels(Channels):
                 self._certificate.renew_at = time.time() + RENEWAL_PAUSE
 
 
+def with_port(host: str) -> str:
+    """Adds the default port to `tcp://HOST`."""
+    scheme, _, address = host.partition("://")
+    has_port = ":" in address.rpartition("]")[2]
+    return host if has_port or scheme != "tcp" else f"{host}:{CLUSTER_PORT}"
+
+
 def secure_channel(host: str, credentials: grpc.ChannelCredentials) -> grpc.Channel:
     """Returns a channel to the manager at `tcp://HOST[:PORT]`."""
-    address = host.partition("://")[2]
-    has_port = ":" in address.rpartition("]")[2]
-    target = f"dns:///{address}" if has_port else f"dns:///{address}:{CLUSTER_PORT}"
+    target = "dns:///" + with_port(host).partition("://")[2]
     return grpc.secure_channel(target, credentials, (*OPTIONS, ("grpc.ssl_target_name_override", SERVER_NAME)))
 
 

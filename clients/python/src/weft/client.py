@@ -87,12 +87,17 @@ def connect(
 def _find_user(given: str | None, hosts: Sequence[str]) -> UserKey | None:
     if given is not None:
         return UserKey.parse(given, hosts)
+    has_arguments = bool(hosts)
     if not hosts and (named := os.environ.get("WEFT_HOST")):
         hosts = [named]
     applies = all(host.startswith("tcp://") for host in hosts) if hosts else not os.environ.get("WEFT_CONTEXT")
     text = os.environ.get("WEFT_KEY")
     if text == "" and applies:
         warnings.warn("WEFT_KEY is empty, so the client uses other credentials", stacklevel=3)
+    # This is no error, because programs that were written for 0.4.0 rely on these variables.
+    if text and not applies and not has_arguments:
+        variable = "WEFT_HOST" if hosts else "WEFT_CONTEXT"
+        warnings.warn(f"WEFT_KEY is ignored, because {variable} is set", stacklevel=3)
     return UserKey.parse(text, hosts) if text and applies else None
 
 
