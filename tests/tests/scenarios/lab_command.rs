@@ -383,8 +383,13 @@ fn nodes_leave_the_processes_of_other_daemons_alone() {
     user.weft(&format!("--context {} {create}", user.name)).ok();
     // The process that holds the published ports has the same name on all nodes.
     let holder = |node| {
-        let look = || user.on(node, "/bin/ss -ltnp | grep :8080.*pid=").text();
-        eventually("the node holds the port", TIMEOUT, look)
+        // The daemon binds the socket of each address family, and then passes it to the holder.
+        eventually("the holder has both sockets of the port", TIMEOUT, || {
+            let sockets = user.on(node, "/bin/ss -ltnpH sport = :8080").text()?;
+            let held = sockets.matches("((\"weft-shim\",").count();
+            let passed = held == 2 && sockets.matches("pid=").count() == 2;
+            if passed { Ok(sockets) } else { Err(sockets) }
+        })
     };
     user.weft("lab stop --power n2").ok();
     let before = holder("n1");
