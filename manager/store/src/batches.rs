@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use futures::stream::{BoxStream, FuturesUnordered, StreamExt as _};
-use openraft::error::{ClientWriteError, Fatal, RaftError};
+use openraft::error::{ClientWriteError, Fatal, ForwardReason, RaftError};
 use openraft::raft::{WriteResponse, WriteResult};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep_until};
@@ -27,9 +27,17 @@ pub(super) enum WriteError {
 impl WriteError {
     pub(super) const NO_MAJORITY: Self = Self::Unknown("the majority did not answer in time");
     const STOPPED: Self = Self::Unknown("this manager has stopped");
+
+    pub(super) fn is_expired_lease(&self) -> bool {
+        matches!(
+            self,
+            Self::Raft(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))
+                if forward.reason == ForwardReason::LeaseExpired
+        )
+    }
 }
 
-type Written = Result<WriteResponse<TypeConfig>, WriteError>;
+pub(super) type Written = Result<WriteResponse<TypeConfig>, WriteError>;
 type Results = BoxStream<'static, Result<WriteResult<TypeConfig>, Fatal<TypeConfig>>>;
 
 pub(super) struct Queued {

@@ -11,6 +11,7 @@ use crate::disk_space::{DiskSpace, Space};
 use crate::fence::{Boot, Fence, Incarnation, Known, Refusal, compare};
 use crate::high_water_mark::DurableMark;
 use crate::identity::succeeds;
+use crate::lag::Lag;
 use crate::message::{Body, Request};
 use crate::types::{LogId, StoredMembership};
 
@@ -36,6 +37,7 @@ pub(crate) struct RaftContext {
     answered: Mutex<BTreeMap<u64, Instant>>,
     /// The leader whose entries or heartbeats were last accepted, and when.
     followed: Mutex<Option<(u64, Instant)>>,
+    lag: Mutex<Lag>,
 }
 
 impl RaftContext {
@@ -46,6 +48,7 @@ impl RaftContext {
         room: DiskSpace,
         mark: Arc<DurableMark>,
         fence: Fence,
+        lag: Lag,
     ) -> Self {
         RaftContext {
             group: Mutex::new(group),
@@ -60,6 +63,7 @@ impl RaftContext {
             short: Mutex::default(),
             answered: Mutex::default(),
             followed: Mutex::default(),
+            lag: Mutex::new(lag),
         }
     }
 
@@ -184,6 +188,11 @@ impl RaftContext {
     /// Records that a message of `leader` was accepted.
     pub(crate) fn follows(&self, leader: u64) {
         *lock(&self.followed) = Some((leader, Instant::now()));
+        self.lag().postpone_election(Instant::now());
+    }
+
+    pub(crate) fn lag(&self) -> MutexGuard<'_, Lag> {
+        lock(&self.lag)
     }
 
     /// Returns the time since a message of `leader` was last accepted.

@@ -6,11 +6,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use openraft::ReadPolicy;
+use openraft::{LinearizerOption, ReadPolicy};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::batches::WriteError;
+use crate::batches::{WriteError, Written};
 use crate::codec;
 use crate::disk_space::{Space, majority_has_room};
 use crate::errors::{self, ErrorContext};
@@ -26,6 +26,7 @@ use crate::{
 /// Maximum time for which `shutdown` waits until the library has stopped using the files.
 const CLOSE_DEADLINE: Duration = Duration::from_secs(5);
 const CLOSE_POLL: Duration = Duration::from_millis(2);
+const LEASE_POLL: Duration = Duration::from_millis(25);
 const CONCURRENT_ON_FULL_DISK: usize = 8;
 
 /// A replicated store. All clones share it; it stops when the last one is dropped, and cleanly with
@@ -171,7 +172,7 @@ impl<M: Machine> Store<M> {
             .await
             .map_err(|_| overloaded)?
             .map_err(|_| ProposeError::Closed)?;
-        let writing = self.node.queue.write(Blob(Bytes::from(bytes)));
+        let writing = self.write_with_lease(Blob(Bytes::from(bytes)), until);
         let written = tokio::time::timeout_at(until, writing).await;
         drop(slot);
         let written = written.unwrap_or(Err(WriteError::NO_MAJORITY));
@@ -186,6 +187,20 @@ impl<M: Machine> Store<M> {
         let outcome = codec::decode("an outcome", &answer.response.0)
             .map_err(|error| ProposeError::Unknown { waited, reason: error.to_string() })?;
         Ok((answer.log_id.index, outcome))
+    }
+
+    /// The library refuses a proposal if the majority's last answer is older than a lease, which
+    /// happens again and again between slow managers. Such a proposal is not in the log.
+    async fn write_with_lease(&self, proposal: Blob, until: Instant) -> Written {
+        loop {
+            let written = self.node.queue.write(proposal.clone()).await;
+            let has_expired = written.as_ref().is_err_and(WriteError::is_expired_lease);
+            let leads = self.node.signals.leadership.borrow().is_leader();
+            if !has_expired || !leads || Instant::now() + LEASE_POLL >= until {
+                return written;
+            }
+            tokio::time::sleep(LEASE_POLL).await;
+        }
     }
 
     /// Returns whether an entry of this size can be written although disks are nearly full.
@@ -242,7 +257,10 @@ impl<M: Machine> Store<M> {
     /// [`ReadError`]; the view may be outdated then.
     pub async fn read_barrier(&self) -> Result<u64, ReadError> {
         let waited = self.node.config.deadline;
-        let barrier = self.node.raft.ensure_linearizable(ReadPolicy::ReadIndex);
+        let lag = self.node.context.lag().get(Instant::now());
+        let patience = self.node.config.timings.election_max + lag;
+        let option = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(patience);
+        let barrier = self.node.raft.ensure_linearizable(option);
         match tokio::time::timeout(waited, barrier).await {
             Ok(Ok(_)) => Ok(*self.node.view.applied.borrow()),
             Ok(Err(error)) => Err(errors::read(error, &self.lead())),

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use bytes::Bytes;
 use openraft::EntryPayload;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use tokio::time::Instant;
 
 use crate::Machine;
 use crate::assembly::Assembly;
@@ -71,6 +72,8 @@ impl<M: Machine> Inbox<M> {
         let raft = &self.raft;
         match request.body {
             Body::Append(rpc) => {
+                let term = rpc.vote.leader_id.term;
+                self.context.lag().record_message(request.from, term, Instant::now());
                 check_commands::<M>(&rpc, &self.view.decoded)?;
                 // Reads wait for the empty entry of a new leader, which fits where votes do. The
                 // leader sends it together with entries that are here already.
@@ -85,7 +88,10 @@ impl<M: Machine> Inbox<M> {
                 }
                 Ok(Answer::Append(appended))
             }
-            Body::Vote(rpc) => raft.vote(rpc).await.map(Answer::Vote).map_err(stopped),
+            Body::Vote(rpc) => {
+                self.context.lag().postpone_election(Instant::now());
+                raft.vote(rpc).await.map(Answer::Vote).map_err(stopped)
+            }
             Body::PreVote(rpc) => raft.pre_vote(rpc).await.map(Answer::Vote).map_err(stopped),
             Body::Transfer(rpc) => {
                 raft.handle_transfer_leader(rpc).await.map(Answer::Transfer).map_err(stopped)

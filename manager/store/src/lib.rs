@@ -34,6 +34,7 @@ mod handle;
 mod high_water_mark;
 mod identity;
 mod inbox;
+mod lag;
 mod log;
 mod machine;
 mod members;

@@ -8,6 +8,7 @@ use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver;
 use openraft::error::{ClientWriteError, RaftError};
 use openraft::raft::ClientWriteResponse;
+use tokio::time::Instant;
 
 use crate::errors;
 use crate::types::{NodeRecord, StoredMembership, TypeConfig};
@@ -177,6 +178,8 @@ impl<M: Machine> Store<M> {
         // The last answers of other managers may be from an earlier term.
         let mut short_of_room = context.short_of_room();
         short_of_room.retain(|number| *number == config.number || followers.contains_key(number));
+        // A follower hears from the others only when it asks for their votes.
+        let lag_wait = context.lag().longest_wait(Instant::now());
         Status {
             number: config.number,
             boot: context.boot,
@@ -192,7 +195,7 @@ impl<M: Machine> Store<M> {
             purged: index(metrics.purged),
             mark: context.shown().mark,
             followers,
-            answering: context.answering(config.timings.election_max * SILENT_AFTER),
+            answering: context.answering(config.timings.election_max * SILENT_AFTER + lag_wait),
             remembered: context.remembered(),
             refusals: context.refusals(),
             short_of_room,

@@ -18,11 +18,12 @@ use openraft::raft::{
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use rand::RngExt;
+use tokio::time::Instant;
 
 use crate::codec;
 use crate::context::RaftContext;
 use crate::message::{Answer, Body, Response, SNAPSHOT_PIECE_BYTES, SnapshotPiece};
-use crate::runtime::{SHORT_DEADLINE, SeededTokio};
+use crate::runtime::{LONG_DEADLINE, SHORT_DEADLINE, SeededTokio};
 use crate::types::{Blob, NodeRecord, Snapshot, TypeConfig, Vote};
 use crate::{Peer, Transport, TransportError};
 
@@ -55,6 +56,7 @@ impl<T: Transport> RaftNetworkFactory<TypeConfig> for Network<T> {
             context: self.context.clone(),
             target,
             record: node.clone(),
+            backoff: Duration::ZERO,
         }
     }
 }
@@ -64,6 +66,9 @@ pub(crate) struct Client<T> {
     context: Arc<RaftContext>,
     target: u64,
     record: NodeRecord,
+    /// Added to the timeout of entries and heartbeats after one was missed, so that the answer of a
+    /// slow manager gets through.
+    backoff: Duration,
 }
 
 /// Reasons for not getting a usable answer.
@@ -145,12 +150,21 @@ impl<T: Transport> Client<T> {
     }
 
     async fn ballot(&self, body: Body) -> Sent<VoteResponse<TypeConfig>> {
-        match self.call(body, SHORT_DEADLINE).await {
-            Ok(Answer::Vote(response)) => Ok(response),
+        let asked = Instant::now();
+        self.context.lag().postpone_election(asked);
+        // No other message waits for this one, and a late answer shows how slow the managers are.
+        match self.call(body, LONG_DEADLINE).await {
+            Ok(Answer::Vote(response)) => {
+                self.context.lag().record_ballot(self.target, asked.elapsed(), Instant::now());
+                Ok(response)
+            }
             Ok(
                 Answer::Append(_) | Answer::Transfer(_) | Answer::Piece | Answer::Snapshot { .. },
             ) => Err(self.wrong(RPCTypes::Vote)),
-            Err(error) => Err(self.rpc_error(RPCTypes::Vote, &error)),
+            Err(error) => {
+                self.context.lag().record_missing_ballot(self.target, Instant::now());
+                Err(self.rpc_error(RPCTypes::Vote, &error))
+            }
         }
     }
 
@@ -196,7 +210,12 @@ impl<T: Transport> RaftNetworkV2<TypeConfig> for Client<T> {
         _option: RPCOption,
     ) -> Sent<AppendEntriesResponse<TypeConfig>> {
         let action = RPCTypes::AppendEntries;
-        match self.call(Body::Append(rpc), SHORT_DEADLINE).await {
+        let lag = self.context.lag().get(Instant::now());
+        let deadline = (SHORT_DEADLINE + lag + self.backoff).min(LONG_DEADLINE);
+        let answer = self.call(Body::Append(rpc), deadline).await;
+        let is_late = matches!(answer, Err(CallError::Transport(TransportError::Timeout { .. })));
+        self.backoff = if is_late { deadline } else { Duration::ZERO };
+        match answer {
             Ok(Answer::Append(response)) => Ok(response),
             Ok(Answer::Vote(_) | Answer::Transfer(_) | Answer::Piece | Answer::Snapshot { .. }) => {
                 Err(self.wrong(action))

@@ -17,6 +17,7 @@ use crate::context::RaftContext;
 use crate::disk_space::DiskSpace;
 use crate::identity::RandomIds;
 use crate::inbox::Inbox;
+use crate::lag::Lag;
 use crate::log::{LogStore, disk::WeakLog};
 use crate::machine::{MachineStore, Raft, View};
 use crate::network::Network;
@@ -78,7 +79,9 @@ impl<M: Machine> RaftNode<M> {
         let Parts { opened, group, boot, fence } = parts;
         let Opened { files, snapshots, log, work, log_in_use } = opened;
         let mark = log.mark();
-        let context = Arc::new(RaftContext::new(group, config.number, boot, room, mark, fence));
+        let lag = Lag::new(config.timings.election_max, rng.random());
+        let context = RaftContext::new(group, config.number, boot, room, mark, fence, lag);
+        let context = Arc::new(context);
         let view = Arc::new(View::default());
         let machine = MachineStore::<M>::new(snapshots.clone(), view.clone(), work);
         let network = Network { transport, context: context.clone() };

@@ -13,9 +13,13 @@ use openraft::{AsyncRuntime, OptionalSend, TokioInstant, TokioRuntime};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-/// Timeout for messages without entries. The library allows heartbeats only their own interval,
-/// which is less than a round trip between continents.
+use crate::lag::MAX_LAG;
+
+/// Usual timeout for messages without entries. The library allows heartbeats only their own
+/// interval, which is less than a round trip between continents.
 pub(super) const SHORT_DEADLINE: Duration = Duration::from_millis(400);
+/// Timeout for such messages between the slowest managers.
+pub(super) const LONG_DEADLINE: Duration = MAX_LAG.saturating_add(SHORT_DEADLINE);
 
 tokio::task_local! {
     static SEED: Cell<u64>;
@@ -75,7 +79,7 @@ impl AsyncRuntime for SeededTokio {
         future: F,
     ) -> Self::Timeout<R, F> {
         // Messages have their own timeouts; the library's are too short between distant sites.
-        TokioRuntime::timeout(duration.max(SHORT_DEADLINE * 2), future)
+        TokioRuntime::timeout(duration.max(LONG_DEADLINE + SHORT_DEADLINE), future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(

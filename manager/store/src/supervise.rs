@@ -25,9 +25,10 @@ use crate::{FatalError, Leadership, Machine, Peer, Role, Timings};
 /// Interval for saving what is remembered of the peers. Up to this much may be lost, so only stores
 /// that went back by more are detected.
 const SAVE_PEERS_INTERVAL: Duration = Duration::from_secs(2);
-/// Number of leases (`election_max`) without an answer after which leadership counts as lost. A
-/// leader without a majority for that long no longer reports itself as the leader, and followers no
-/// longer report a leader that was silent for that long: by then there is another leader or none.
+/// Number of leases (`election_max`) without an answer after which leadership counts as lost; the
+/// lag is added. A leader without a majority for that long no longer reports itself as the leader,
+/// and followers no longer report a leader that was silent for that long: by then there is another
+/// leader or none.
 const LOST_AFTER_LEASES: u32 = 2;
 
 const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -90,15 +91,25 @@ async fn follow_server<M: Machine>(
     let mut look_again = tokio::time::interval(timings.heartbeat);
     look_again.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut leads_since = None;
-    let patience = timings.election_max * LOST_AFTER_LEASES;
+    let mut last_acked = None;
     // Leader according to the library, and since when.
     let mut named = (None, tokio::time::Instant::now());
     loop {
         let now = metrics.borrow_and_update().clone();
         context.set_membership(now.membership_config.clone());
+        let time = tokio::time::Instant::now();
+        let has_peers = now.membership_config.voter_ids().nth(1).is_some();
+        let acked = raft.metrics().borrow_watched().last_quorum_acked.filter(|_| has_peers);
+        if let Some(before) = last_acked.filter(|before| acked > Some(*before)) {
+            // The majority has answered again.
+            context.lag().record_delay(before.elapsed(), time);
+        }
+        last_acked = acked;
+        let patience = timings.election_max * LOST_AFTER_LEASES + context.lag().get(time);
+        let has_waited = context.lag().allows_election(time);
         // An earlier store may have had this number. The log then names it as a voter, perhaps the
         // only one, and this store would elect itself as soon as it reads that entry.
-        raft.runtime_config().elect(context.may_stand());
+        raft.runtime_config().elect(context.may_stand() && has_waited);
         let told = if now.state == ServerState::Leader && now.current_leader == Some(number) {
             let since = *leads_since.get_or_insert_with(tokio::time::Instant::now);
             leading(&raft, &now, since.elapsed(), patience)

@@ -13,4 +13,5 @@ mod partition;
 mod recorded;
 mod recovery;
 mod simulation;
+mod slowness;
 mod support;
