@@ -177,7 +177,7 @@ impl Client {
             Call::CreateService(CreateServiceRequest { spec: Some(spec.clone()), request_id })
         };
         match self.caller.call(&what, call).await {
-            Outcome::Done(response) => self.record_service(ServiceEntry::new(spec), &response),
+            Outcome::Done(response) => self.record_service(spec, None, &response),
             // Tasks that are stopping, or that were on unreachable nodes, still have addresses of
             // the network.
             Outcome::Refused { status, .. } if status.code() == Code::ResourceExhausted => {}
@@ -244,17 +244,8 @@ impl Client {
                 ..Default::default()
             })
         };
-        match self.caller.call(what, call).await {
-            Outcome::Done(response) => {
-                let before = self.caller.expected.lock().services.get(&spec.name).cloned();
-                let entry = match before {
-                    Some(before) => before.changed(spec),
-                    None => ServiceEntry::new(spec),
-                };
-                self.record_service(entry, &response);
-            }
-            Outcome::Refused { status, .. } => self.unexpected_refusal(status.message()),
-        }
+        let outcome = self.caller.call(what, call).await;
+        self.record_change(spec, outcome);
     }
 
     async fn roll_back(&mut self, service: ServiceEntry) {
@@ -268,21 +259,30 @@ impl Client {
                 ..Default::default()
             })
         };
-        match self.caller.call(&format!("roll back {name}"), call).await {
+        let outcome = self.caller.call(&format!("roll back {name}"), call).await;
+        self.record_change(previous, outcome);
+    }
+
+    /// Records the result of a change to the spec `asked`.
+    fn record_change(&self, asked: ServiceSpec, outcome: Outcome) {
+        match outcome {
             Outcome::Done(response) => {
-                let before_update = service.before_update.filter(|spec| shows(&response, spec));
-                let spec = before_update.unwrap_or(previous);
-                let entry =
-                    ServiceEntry { previous: Some(service.spec), ..ServiceEntry::new(spec) };
-                self.record_service(entry, &response);
+                let before = self.caller.expected.lock().services.get(&asked.name).cloned();
+                self.record_service(asked, before.map(|before| before.spec), &response);
             }
             Outcome::Refused { status, .. } => self.unexpected_refusal(status.message()),
         }
     }
 
-    fn record_service(&self, entry: ServiceEntry, response: &Response) {
-        self.compare(&entry.spec, response);
-        self.caller.expected.lock().services.insert(entry.spec.name.clone(), entry);
+    fn record_service(
+        &self,
+        spec: ServiceSpec,
+        previous: Option<ServiceSpec>,
+        response: &Response,
+    ) {
+        self.compare(&spec, response);
+        let name = spec.name.clone();
+        self.caller.expected.lock().services.insert(name, ServiceEntry { spec, previous });
     }
 
     async fn remove_service(&mut self, name: String) {
@@ -307,7 +307,11 @@ impl Client {
     }
 
     fn compare(&self, written: &ServiceSpec, response: &Response) {
-        if !shows(response, written) {
+        let same = match response {
+            Response::Service(read) => variable_fields(read) == variable_fields(written),
+            Response::Empty | Response::NodeNumber(_) => false,
+        };
+        if !same {
             self.caller.violated(format!("wrote {written:?}, read {response:?}"));
         }
     }
@@ -370,13 +374,6 @@ fn free_addresses(entries: &Entries, network: &str) -> usize {
     let services = entries.services.values().filter(on).count();
     let attached = entries.attachments.values().filter(|a| a.network == network).count();
     MEMBERS_MAX.saturating_sub(services * (REPLICAS_MAX as usize + 1) + attached)
-}
-
-fn shows(response: &Response, spec: &ServiceSpec) -> bool {
-    match response {
-        Response::Service(read) => variable_fields(read) == variable_fields(spec),
-        Response::Empty | Response::NodeNumber(_) => false,
-    }
 }
 
 /// Returns the fields of a spec that clients change.

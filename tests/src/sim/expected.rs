@@ -44,28 +44,6 @@ pub(super) struct ServiceEntry {
     pub(super) spec: ServiceSpec,
     /// Spec before the last change.
     pub(super) previous: Option<ServiceSpec>,
-    /// Target of a rollback if the last change was a scaling during an update. A client does not
-    /// know whether the update had ended by then.
-    pub(super) before_update: Option<ServiceSpec>,
-}
-
-impl ServiceEntry {
-    pub(super) fn new(spec: ServiceSpec) -> Self {
-        Self { spec, previous: None, before_update: None }
-    }
-
-    /// Returns the entry after an update or a scaling to `spec`.
-    pub(super) fn changed(self, spec: ServiceSpec) -> Self {
-        let is_scaling = spec.container == self.spec.container;
-        let mut before_update = (self.before_update.or(self.previous))
-            .filter(|before| is_scaling && before.container != spec.container);
-        if let Some(before) = &mut before_update
-            && spec.mode != self.spec.mode
-        {
-            before.mode = spec.mode;
-        }
-        Self { spec, previous: Some(self.spec), before_update }
-    }
 }
 
 #[derive(Clone, Debug)]

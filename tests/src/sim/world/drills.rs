@@ -137,7 +137,7 @@ impl World {
         if let Outcome::Refused { status, .. } = self.wait_for(answer) {
             return Err(status);
         }
-        self.expected.lock().services.insert(name, ServiceEntry::new(spec));
+        self.expected.lock().services.insert(name, ServiceEntry { spec, previous: None });
         Ok(())
     }
 

@@ -103,10 +103,7 @@ fn normalize(output: &str) -> String {
         normalized += &line;
         normalized.push('\n');
     }
-    // Any manager may lead, and emulated ones are slow enough for an election. The number of
-    // leaders must still be that of the page.
-    let leaders = normalized.matches(" Active Leader ").count();
-    normalized.replace(" Active Leader ", " Active Reachable ") + &"LEADER\n".repeat(leaders)
+    normalized
 }
 
 fn regex(pattern: &str) -> Regex {
