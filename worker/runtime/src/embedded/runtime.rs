@@ -274,6 +274,8 @@ impl Runtime for Embedded {
     }
 
     async fn logs(&self, id: &ContainerId, query: LogQuery) -> Result<LogStream, Error> {
+        // A container that is being created lacks its configuration, its environment or its shim.
+        let _guard = self.lock_changes(id).await;
         let layout = self.exists(id)?;
         let spec = StoredContainer::load(&layout)?.map(|kept| kept.config.spec);
         spec.iter().try_for_each(|spec| log_driver::check_readable(&spec.log))?;

@@ -101,6 +101,27 @@ fn end_is_reported_to_subscribers() {
 }
 
 #[test]
+fn log_that_is_opened_during_the_creation_has_its_details() {
+    Lab::test("early-log", async |lab| {
+        let mut config = lab.shell("a", "true");
+        config.env_in_run_dir = true;
+        config.spec.env = vec!["RELEASE=two".to_owned()];
+        config.spec.log.options.insert("env".to_owned(), "RELEASE".to_owned());
+        let id = config.id.clone();
+        let open_at_once = async {
+            loop {
+                match lab.embedded.logs(&id, LogQuery::default()).await {
+                    Err(Error::NotFound { .. }) => tokio::task::yield_now().await,
+                    opened => break opened.expect("logs"),
+                }
+            }
+        };
+        let (_, log) = tokio::join!(lab.created(config), open_at_once);
+        assert_eq!(log.details.env, [("RELEASE".to_owned(), "two".to_owned())].into());
+    });
+}
+
+#[test]
 fn follower_gets_all_output() {
     Lab::test("follow", async |lab| {
         let (id, _) = lab
