@@ -177,9 +177,12 @@ pub enum UpdateKind {
     Resume,
     /// An update of a spec that is still held back or on trial. The spec before it stays the previous one.
     Supersede,
-    /// A change that replaces no task, during an update. The previous spec stays the target of a
-    /// rollback, and gets the change too.
+    /// A change that replaces no task, while an update is held back. The previous spec stays the
+    /// target of a rollback, and gets the change too.
     Amend,
+    /// Like `Amend`, while an update is in progress. The previous spec stays the target of an
+    /// automatic rollback only: a requested one undoes this change.
+    Adjust,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

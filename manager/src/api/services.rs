@@ -142,7 +142,7 @@ impl ServiceService for Api {
             request.into_inner();
         let choice = |state: &State, _: &mut dyn IdSource| {
             let service = resolve::service(state, &service)?;
-            let previous = service.previous.as_deref().ok_or_else(|| {
+            let previous = service.rollback_target().ok_or_else(|| {
                 let message = format!("service {} has no previous spec", service.spec.name);
                 hinted(Code::FailedPrecondition, message, Some("it has not been updated yet"))
             })?;
@@ -155,6 +155,7 @@ impl ServiceService for Api {
             writers::claim_again(state, &mut previous).map_err(|error| refused(&error))?;
             notices = state.leave_moved_routes(&mut previous, &|_| true);
             notices.extend(undone_rollback(&service));
+            notices.extend(remaining_update(&service));
             if keep_restrictions {
                 notices.extend(access::keep_restrictions(&mut previous, &service.spec));
             }
@@ -257,20 +258,22 @@ pub(super) fn requested_update(
         state.take_newest_secrets(&mut spec);
     }
     let expect = (request.version != 0).then_some(request.version);
+    let is_held_back = supersedes(state, service, &spec);
+    let can_amend = can_amend(state, service, &spec);
     let kind = match resumes(state, service, &spec) {
         true => UpdateKind::Resume,
-        false if amends(state, service, &spec) => UpdateKind::Amend,
-        false if supersedes(state, service, &spec) => UpdateKind::Supersede,
+        false if is_held_back && can_amend => UpdateKind::Amend,
+        false if is_held_back => UpdateKind::Supersede,
+        false if service.release_on_trial().is_some() && can_amend => UpdateKind::Adjust,
         false if interrupts_trial(state, service, &spec) => UpdateKind::Supersede,
         false => UpdateKind::Update,
     };
     update(state, service, spec, expect, kind)
 }
 
-/// Returns whether a spec leaves an update as it is that may still be rolled back.
-fn amends(state: &State, service: &Service, spec: &ServiceSpec) -> bool {
-    (service.release_on_trial().is_some() || supersedes(state, service, spec))
-        && spec.makes_same_tasks(&service.spec)
+/// Returns whether a spec leaves the last update as it is, and can be repeated in the spec before it.
+fn can_amend(state: &State, service: &Service, spec: &ServiceSpec) -> bool {
+    spec.makes_same_tasks(&service.spec)
         && service.previous.as_ref().is_some_and(|previous| !previous.makes_same_tasks(spec))
         && state.supports(ServiceSpec::AMEND_LEVEL)
 }
@@ -336,6 +339,16 @@ fn undone_rollback(service: &Service) -> Option<String> {
     Some(format!(
         "{name} was rolled back already, so this returns to the release that has failed ({cause}); to undo it: weft service rollback {name}"
     ))
+}
+
+/// Returns a warning for a rollback that undoes only a change that was made during an update.
+fn remaining_update(service: &Service) -> Option<String> {
+    let name = &service.spec.name;
+    service.before_adjustment.is_some().then(|| {
+        format!(
+            "{name} was changed during its update, and this undoes only that change; to undo the update, set the earlier values with weft service update"
+        )
+    })
 }
 
 /// Converts a service for the answer to a change.

@@ -71,8 +71,12 @@ pub struct Service {
     pub id: ServiceId,
     pub meta: Meta,
     pub spec: Arc<ServiceSpec>,
-    /// Spec before the last change.
+    /// Spec before the last change, or before the update that later changes have amended.
     pub previous: Option<Arc<ServiceSpec>>,
+    /// Spec before the last change, if that was a [`crate::command::UpdateKind::Adjust`]. It makes
+    /// the same tasks as `spec`, so it needs no image, secret or volume of its own.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub before_adjustment: Option<Arc<ServiceSpec>>,
     /// Version of the service at the last change that affects its tasks, or at the start of a
     /// job's last run.
     pub spec_version: u64,
@@ -101,6 +105,11 @@ pub struct Service {
 }
 
 impl Service {
+    /// Returns the spec that a requested rollback restores.
+    pub fn rollback_target(&self) -> Option<&ServiceSpec> {
+        self.before_adjustment.as_deref().or(self.previous.as_deref())
+    }
+
     /// Returns the spec, and the previous one until the update is complete: it may be rolled back.
     pub fn specs_in_use(&self) -> impl Iterator<Item = &ServiceSpec> {
         let updating = self.update.as_ref().is_some_and(|update| {

@@ -4,7 +4,8 @@ use super::ServiceSpec;
 use crate::schema::Level;
 
 impl ServiceSpec {
-    /// Level that allows [`crate::command::UpdateKind::Amend`].
+    /// Level that allows [`crate::command::UpdateKind::Amend`] and
+    /// [`crate::command::UpdateKind::Adjust`].
     pub const AMEND_LEVEL: Level = 4;
 
     /// Repeats the change from `old` to `new` in the spec before the update. Its tasks still serve, and

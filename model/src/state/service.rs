@@ -37,6 +37,7 @@ impl State {
             meta: Meta::new(self.now),
             spec: Arc::clone(spec),
             previous: None,
+            before_adjustment: None,
             spec_version: 1,
             vips: vips.clone(),
             update: None,
@@ -70,16 +71,7 @@ impl State {
         self.take_vips(spec, &service.vips, vips)?;
         let mut next = Service::clone(&service);
         next.meta.touch(self.now);
-        // The spec before the paused update stays the target of a rollback.
-        if kind == UpdateKind::Amend {
-            if let Some(previous) = &mut next.previous {
-                Arc::make_mut(previous).amend(&service.spec, spec);
-            }
-        } else if !matches!(kind, UpdateKind::Resume | UpdateKind::Supersede)
-            && !service.spec.differs_only_in_deployed(spec)
-        {
-            next.previous = Some(Arc::clone(&service.spec));
-        }
+        next.keep_way_back(spec, kind);
         next.spec = Arc::clone(spec);
         next.vips = vips.clone();
         if !spec.has_members() && !service.has_members() {
@@ -126,7 +118,8 @@ impl State {
                 UpdateKind::Update
                 | UpdateKind::Resume
                 | UpdateKind::Supersede
-                | UpdateKind::Amend => (UpdateState::Updating, "update in progress"),
+                | UpdateKind::Amend
+                | UpdateKind::Adjust => (UpdateState::Updating, "update in progress"),
                 UpdateKind::Rollback => (UpdateState::RollbackStarted, "rollback in progress"),
             };
             let message = message.to_owned();
@@ -339,5 +332,33 @@ impl State {
                 Ok((usage.network, addresses))
             })
             .collect()
+    }
+}
+
+impl Service {
+    /// Sets the targets of later rollbacks, before the spec changes to `new`.
+    fn keep_way_back(&mut self, new: &ServiceSpec, kind: UpdateKind) {
+        let old = Arc::clone(&self.spec);
+        let is_change = !old.differs_only_in_deployed(new);
+        let replaces = !old.makes_same_tasks(new);
+        // Undoing an adjustment must not end the automatic rollback of the update around it.
+        let undoes_adjustment = kind == UpdateKind::Rollback
+            && !replaces
+            && self.before_adjustment.is_some()
+            && self.release_on_trial().is_some();
+        match if undoes_adjustment { UpdateKind::Adjust } else { kind } {
+            UpdateKind::Update | UpdateKind::Rollback if is_change => {
+                self.previous = Some(old);
+                self.before_adjustment = None;
+            }
+            kind @ (UpdateKind::Amend | UpdateKind::Adjust) if is_change => {
+                if let Some(previous) = &mut self.previous {
+                    Arc::make_mut(previous).amend(&old, new);
+                }
+                self.before_adjustment = (kind == UpdateKind::Adjust).then_some(old);
+            }
+            UpdateKind::Supersede if replaces => self.before_adjustment = None,
+            _ => {}
+        }
     }
 }

@@ -58,6 +58,7 @@ impl State {
                 Arc::new(Service {
                     spec: hide(&service.spec),
                     previous: service.previous.as_ref().map(hide),
+                    before_adjustment: service.before_adjustment.as_ref().map(hide),
                     ..Service::clone(service)
                 })
             };

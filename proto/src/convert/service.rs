@@ -376,7 +376,7 @@ pub fn service(state: &State, service: &Service) -> v1::Service {
         id: service.id.to_string(),
         meta: Some(value::meta(&service.meta)),
         spec: Some(spec(&service.spec)),
-        previous_spec: service.previous.as_deref().map(spec),
+        previous_spec: service.rollback_target().map(spec),
         virtual_ips: vips.collect(),
         ports: service.spec.ports.iter().map(port::port).collect(),
         update_status: service.update.as_ref().map(update_status),

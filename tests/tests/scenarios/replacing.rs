@@ -68,6 +68,34 @@ fn changes_during_a_bad_release_outlast_its_rollback() {
 }
 
 #[test]
+fn requested_rollback_undoes_a_scaling_during_an_update() {
+    let lab = Lab::cluster("adjust", 1, 0);
+    let sh = |script: &str| shell(&lab, 1, script);
+    let show = |spec: &str| {
+        let fields =
+            "{{.Spec.Mode.Replicated.Replicas}} {{json .Spec.TaskTemplate.ContainerSpec.Env}}";
+        sh(&format!("weft service inspect -f '{}' web", fields.replace(".Spec", spec)))
+    };
+    sh(&format!(
+        "mkdir flags; weft service create --name web -e V=good --update-failure-action rollback \
+         --mount type=bind,src=$PWD/flags,dst=/flags --rollback-monitor 100ms \
+         --health-cmd 'test ! -e /flags/$V' --health-interval 200ms --health-retries 1 \
+         $IMAGE sh -c '{POLITE}'
+         weft service update -d --update-monitor 1h --env-add V=bad web
+         weft service scale -d web=2"
+    ))
+    .ok();
+    show(".PreviousSpec").is(r#"1 ["V=bad"]"#).unwrap();
+
+    sh("weft service rollback -d web").warns(&["undoes only that change"]);
+    show(".Spec").is(r#"1 ["V=bad"]"#).unwrap();
+    show(".PreviousSpec").is(r#"2 ["V=bad"]"#).unwrap();
+
+    sh("touch flags/bad").ok();
+    eventually("the update is still taken back", TIMEOUT, || show(".Spec").is(r#"1 ["V=good"]"#));
+}
+
+#[test]
 fn stack_returns_to_no_release_that_had_the_failed_tasks() {
     const FILE: &str = "
 services:
