@@ -6,20 +6,22 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use futures::future::join_all;
 use tokio::time::Instant;
 use tonic::{Code, Request, Response, Status};
-use weft_identity::seal;
+use weft_identity::{LiveIdentity, seal};
 use weft_manager::{
     backup::{Backup, BackupError},
     ca::{Authority, join_token},
     clock::model_time,
     manager::Manager,
 };
-use weft_model::{State, object::PUBLIC_ADDRESSES, schema::release, spec::Role};
+use weft_model::{NodeId, State, object::PUBLIC_ADDRESSES, schema::release, spec::Role};
 use weft_proto::{
-    convert::status::{hinted, locked},
+    convert::status::{hinted, is_not_member, locked},
     v1::{
-        FollowRequest, FollowResponse, InitRequest, InitResponse, RestoreRequest, RestoreResponse,
+        FollowRequest, FollowResponse, GetNodeRequest, InitRequest, InitResponse, RestoreRequest,
+        RestoreResponse, dispatcher_service_client::DispatcherServiceClient,
         recovery_service_server::RecoveryService,
     },
 };
@@ -168,6 +170,11 @@ pub(super) async fn restore(
     let incomplete = || invalid("the backup contains no cluster", "use another backup");
     let cluster = state.cluster().cloned().ok_or_else(incomplete)?;
     let number = state.node(id).ok_or_else(incomplete)?.number;
+    let authority = Authority::of(&cluster)
+        .map_err(|error| failed("the certificate authority in the backup is invalid", &error))?;
+    let identity =
+        manager_identity(&authority, id, cluster.spec.certificate_expiry, SystemTime::now())?;
+    refuse_if_alive(&state, id, &LiveIdentity::new(identity.clone())).await?;
     let Prepared { own, listener } = prepare(node, asked!(request), None)?;
     if !own.public.is_none() && !state.supports(PUBLIC_ADDRESSES) {
         return Err(invalid(
@@ -178,14 +185,16 @@ pub(super) async fn restore(
             "restore with an address of this machine, and upgrade or remove the other nodes",
         ));
     }
-    let authority = Authority::of(&cluster)
-        .map_err(|error| failed("the certificate authority in the backup is invalid", &error))?;
-    let identity =
-        manager_identity(&authority, id, cluster.spec.certificate_expiry, SystemTime::now())?;
     let member = own.member(id, cluster.id, number, Role::Manager);
     keep_keys(node, DataKeys::new(cluster.spec.autolock, cluster.meta.version))?;
-    let warnings = regained_access(&state);
+    let mut warnings = regained_access(&state);
     let writer = state.node(id).map(|it| &it.description);
+    if let Some(replaced) = writer.filter(|writer| writer.address != member.announced().address) {
+        warnings.push(format!(
+            "this host takes the place of node {}; never start the daemon of that node again",
+            replaced.hostname
+        ));
+    }
     if writer.is_some_and(|it| it.from_0_2 || weft_model::schema::level_of(&it.engine_version) < 2)
     {
         let state_dir = &node.settings().state_dir;
@@ -198,6 +207,33 @@ pub(super) async fn restore(
     })
     .await?;
     Ok(RestoreResponse { node_id: id.to_string(), cluster_id: cluster.id.to_string(), warnings })
+}
+
+/// Fails if a manager of the backup reaches a leader. The restored manager would take over that cluster's
+/// nodes, and stop what is newer than the backup.
+async fn refuse_if_alive(
+    state: &State,
+    own: NodeId,
+    identity: &LiveIdentity,
+) -> Result<(), Status> {
+    let ask = async |manager: &Arc<weft_model::Node>| {
+        let channel = weft_identity::channel(identity, &manager.description.address.into());
+        let request = GetNodeRequest { node: own.to_string() };
+        let mut client = DispatcherServiceClient::new(channel);
+        // A leader answers only after a majority has confirmed it.
+        let answer = tokio::time::timeout(ELECTION, client.get_node(request)).await.ok()?;
+        let is_led = answer.map_or_else(|status| is_not_member(&status), |_| true);
+        is_led.then(|| manager.description.clone())
+    };
+    let answers = join_all(Vec::from_iter(state.manager_nodes().map(|manager| ask(manager)))).await;
+    let Some(alive) = answers.into_iter().flatten().next() else { return Ok(()) };
+    let message = format!(
+        "the cluster of this backup is running: its manager {} answers at {}",
+        alive.hostname, alive.address
+    );
+    let hint = "to rehearse a rebuild, use hosts that cannot reach its nodes; \
+                to replace it, first stop the daemons of its managers";
+    Err(hinted(Code::FailedPrecondition, message, Some(hint)))
 }
 
 /// Names what has access according to a backup, which lacks the revocations that came after it.

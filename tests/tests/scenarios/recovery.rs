@@ -178,10 +178,12 @@ fn backup_is_restored_on_another_machine() {
     restore_in_place(lab.host(1), file);
     lab.nodes_ready(2);
     lab.host(1).weft(&["cluster", "backup", file]).ok();
-    lab.host(1).kill9();
 
     let new = &lab.more_hosts(3, 1)[0];
     new.start();
+    new.weft(&["cluster", "restore", file, "--advertise-addr", &new.ip()])
+        .refused(1, &["is running", "n1", "rehearse"]);
+    lab.host(1).kill9();
     let damaged = lab.dir().join("damaged.backup");
     let mut bytes = std::fs::read(file).expect("the backup");
     let middle = bytes.len() / 2;
@@ -189,7 +191,8 @@ fn backup_is_restored_on_another_machine() {
     std::fs::write(&damaged, bytes).expect("the file can be written");
     let damaged = damaged.to_str().expect("the path is UTF-8");
     new.weft(&["cluster", "restore", damaged]).refused(1, &["damaged"]);
-    new.weft(&["cluster", "restore", file, "--advertise-addr", &new.ip()]).ok();
+    new.weft(&["cluster", "restore", file, "--advertise-addr", &new.ip()])
+        .warns(&["place of node n1"]);
     assert_eq!(new.cli("cluster join-token -q worker").ok(), token);
     eventually("the worker connects to the manager at its new address", PATIENCE, || {
         let list = new.cli("node ls --format {{.Status}}").text()?;
