@@ -1,5 +1,6 @@
 //! `weft context ...`: connections that are saved in `~/.config/weft/contexts.json`.
 
+mod logins;
 mod managers;
 mod selected;
 mod user;
@@ -27,6 +28,7 @@ use crate::{
     output::list::{self, Style},
 };
 
+use logins::Logins;
 use managers::Known;
 pub use selected::Selected;
 pub use user::{renew, use_proxy, with_key};
@@ -49,9 +51,8 @@ struct Saved {
     /// By the name of the context. Those of earlier releases have no entry.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     clusters: BTreeMap<String, Known>,
-    /// The last login for ssh to each node, by its ID.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    logins: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "Logins::is_empty")]
+    logins: Logins,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -286,9 +287,9 @@ pub fn name_for(given: Option<&str>, servers: &[Server]) -> Result<String> {
 /// Returns whether that context has belonged to another cluster.
 pub fn remember(servers: &[Server], current: Option<(&str, &Server)>) -> Result<bool> {
     Saved::edit(|saved| {
-        saved
-            .logins
-            .extend(servers.iter().map(|it| (it.info.node_id.clone(), it.login().to_string())));
+        for server in servers {
+            saved.logins.insert(&server.info, server.login().to_string());
+        }
         let Some((name, manager)) = current else { return Ok(false) };
         saved.contexts.entry(name.to_owned()).or_default().host = manager.uri();
         saved.current = Some(name.to_owned());
@@ -301,8 +302,8 @@ pub fn remember(servers: &[Server], current: Option<(&str, &Server)>) -> Result<
     })
 }
 
-/// Returns the logins that [`remember`] has saved, by the IDs of their nodes.
-pub fn logins() -> Result<BTreeMap<String, String>> {
+/// Returns the logins that [`remember`] has saved.
+pub fn logins() -> Result<Logins> {
     Ok(Saved::load()?.logins)
 }
 

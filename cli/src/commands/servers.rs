@@ -102,7 +102,7 @@ fn logins_of(
 ) -> Result<Vec<Login>> {
     let known = super::contexts::logins()?;
     let logins = nodes.iter().map(|node| {
-        known.get(&node.id).and_then(|text| text.parse().ok()).ok_or_else(|| {
+        known.of(node).and_then(|text| text.parse().ok()).ok_or_else(|| {
             Error::refused(format!("node {}", node.hostname), "its login is not known")
                 .or_hint(format!("name the hosts once: weft cluster {verb} USER@HOST..."))
         })

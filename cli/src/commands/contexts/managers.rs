@@ -59,9 +59,5 @@ async fn reachable(client: &Client, own: &str, addresses: &[String]) -> Option<V
     let nodes = client.nodes().list(v1::ListNodesRequest::default()).await.ok()?.into_inner().nodes;
     let logins = logins().ok()?;
     let managers = nodes.iter().filter(|node| node.manager.is_some());
-    Some(
-        managers
-            .filter_map(|node| Some(format!("ssh://{}{socket}", logins.get(&node.id)?)))
-            .collect(),
-    )
+    Some(managers.filter_map(|node| Some(format!("ssh://{}{socket}", logins.of(node)?))).collect())
 }
