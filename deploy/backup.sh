@@ -1,9 +1,10 @@
 #!/bin/sh
-# Saves the cluster and all its bound volumes to DIR/TIME, and points DIR/latest there. Run it on a manager, or with
-# an ssh context.
+# Saves the cluster and the named volumes of its nodes to DIR/TIME, and points DIR/latest there. Run it on a manager,
+# or with an ssh context.
 #
 #   backup.sh [DIR]    by default /var/backups/weft
 #   KEEP=7             number of backups to keep; older ones are removed only after a complete one
+#   BOUND_ONLY=1       leave out the volumes that weft volume ls --cluster does not list
 set -eu
 umask 077
 # The PATH of cron lacks it.
@@ -16,12 +17,34 @@ new=$name.incomplete failed=
 mkdir "$new" "$new/volumes"
 
 weft cluster backup "$new/cluster" >/dev/null
-volumes=$(weft volume ls --cluster -q)
-for volume in $volumes; do
-  weft volume backup --quiet -o "$new/volumes/$volume.tar.zst" "$volume" || failed="$failed $volume"
+row='{{.Driver}}|{{.Node}}|{{.Name}}'
+bound=$(weft volume ls --cluster --format "$row") all=
+[ -n "${BOUND_ONLY:-}" ] || all=$(weft volume ls --all-nodes --format "$row")
+for entry in $(printf '%s\n' "$bound" "$all" | sort -u); do
+  driver=${entry%%|*} node=${entry#*|} volume=${entry##*|}
+  node=${node%|*}
+  if [ "$driver" != local ]; then
+    echo "warning: volume $volume of the driver $driver is not saved" >&2
+  elif printf '%s\n' "$bound" | grep -qxF "$entry"; then
+    weft volume backup --quiet -o "$new/volumes/$volume.tar.zst" "$volume" || failed="$failed $volume"
+  elif printf '%s\n' "$volume" | grep -qxE '[0-9a-f]{64}'; then
+    # A volume without a name ends with its container.
+    continue
+  elif [ -n "$(weft --node "$node" volume inspect -f '{{index .Options "device"}}' "$volume")" ]; then
+    echo "warning: volume $volume on $node mounts a device or a share, and is not saved" >&2
+  else
+    mkdir -p "$new/nodes/$node"
+    weft --node "$node" volume backup --quiet -o "$new/nodes/$node/$volume.tar.zst" "$volume" ||
+      failed="$failed $node:$volume"
+  fi
 done
 [ -z "$failed" ] || { echo "error: $dir/$new lacks these volumes:$failed" >&2; exit 1; }
 mv "$new" "$name"
+# A copy with scp has turned the link into a directory, which may be the only copy of its backup.
+if [ -e latest ] && [ ! -L latest ]; then
+  mv latest "latest.before-$name"
+  echo "warning: $dir/latest was no link, and is now $dir/latest.before-$name" >&2
+fi
 ln -sfn "$name" latest
 sync
 
