@@ -135,6 +135,9 @@ impl State {
                 "a user's connection to nodes, or alias on a shared network,".to_owned(),
             ));
         }
+        if !is_above(team::OWNERS_LEVEL) && proposal.commands.iter().any(grants_node_port) {
+            return Some((team::OWNERS_LEVEL, "a grant of a port of the nodes".to_owned()));
+        }
         let mut routes =
             proposal.commands.iter().filter_map(service_spec).flat_map(|spec| &spec.routes);
         if !is_above(PASSWORDS_BEHIND_PROXIES) && routes.any(|route| route.needs_https_proxy()) {
@@ -262,6 +265,11 @@ impl State {
 /// Constraints are stored as text, so the schema does not show which keys they use.
 fn constraints(command: &Command) -> &[Constraint] {
     service_spec(command).map_or(&[], |spec| &spec.placement.constraints)
+}
+
+fn grants_node_port(command: &Command) -> bool {
+    let Command::PutUser { user } = command else { return false };
+    user.grant.iter().flat_map(|grant| &grant.uses).any(|name| name.starts_with("host/"))
 }
 
 fn service_spec(command: &Command) -> Option<&crate::spec::ServiceSpec> {

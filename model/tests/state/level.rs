@@ -62,6 +62,27 @@ fn autolock_requires_support_on_all_nodes() {
 }
 
 #[test]
+fn grant_of_a_port_of_the_nodes_requires_support_on_all_nodes() {
+    use weft_model::team::{Grant, User};
+
+    let put = |name: &str| {
+        let grant = Grant { uses: [name.to_owned()].into(), ..Grant::default() };
+        let user = User {
+            id: "1".to_owned(),
+            name: "ci".to_owned(),
+            created: Time(1),
+            grant: Some(Arc::new(grant)),
+            token: None,
+            login: None,
+        };
+        proposal(Time(2), Command::PutUser { user: Arc::new(user) })
+    };
+    assert!(with("0.4.0").raise_for(&put("network/web")).is_ok());
+    let refused = with("0.4.0").raise_for(&put("host/443")).unwrap_err().to_string();
+    assert!(refused.starts_with("a grant of a port of the nodes needs Weft 0.5.0"), "{refused}");
+}
+
+#[test]
 fn constraint_on_engine_labels_requires_support_on_all_nodes() {
     let mut proposal = create(|_| {});
     let Command::CreateService { spec, .. } = &mut proposal.commands[0] else { unreachable!() };
