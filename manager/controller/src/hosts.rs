@@ -1,6 +1,7 @@
 //! Keeps a service of a Compose project on the node whose paths, devices or network it uses. On
 //! another node it would find an empty directory. Only a constraint that names a node moves it.
 
+pub mod former;
 mod needs;
 pub mod notices;
 
@@ -91,7 +92,17 @@ fn has_left(state: &State, service: &Service, binding: &HostBinding) -> bool {
 
 /// Returns the command that records the node which a task of the service is about to get.
 pub(crate) fn record(state: &State, service: &Service, node: &Node) -> Option<Command> {
-    if can_bind(state, service) { change(state, service, binding_to(service, node)) } else { None }
+    if binds_unasked(state, service) && can_bind(state, service) {
+        change(state, service, binding_to(service, node))
+    } else {
+        None
+    }
+}
+
+/// Returns whether the scheduler binds a service. One that 0.4.0 has deployed stays in place by its
+/// constraint, and its restart must not end the way back to that release.
+pub(crate) fn binds_unasked(state: &State, service: &Service) -> bool {
+    service.spec.in_project || state.level() >= ServiceSpec::PROJECT_LEVEL
 }
 
 fn change(state: &State, service: &Service, binding: HostBinding) -> Option<Command> {

@@ -48,7 +48,9 @@ pub(crate) fn run(draft: &mut Draft) {
             continue;
         }
         let Some(service) = draft.state().service(task.service).cloned() else { continue };
-        if let Some(command) = hosts::prepare(draft.state(), &service, None) {
+        if hosts::binds_unasked(draft.state(), &service)
+            && let Some(command) = hosts::prepare(draft.state(), &service, None)
+        {
             draft.decide(command);
         }
         let state = draft.state();

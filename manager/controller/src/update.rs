@@ -145,6 +145,7 @@ fn roll_back(draft: &mut Draft, service: &Service, cause: &str) -> bool {
         && crate::volumes::writers::claim_again(draft.state(), Arc::make_mut(&mut spec)).is_ok()
         && let Ok(vips) = draft.state().choose_vips(&spec, &service.vips)
     {
+        crate::hosts::former::carry_over(&before, service, Arc::make_mut(&mut spec));
         // A rule may be why the release has failed, but a visitor who is kept out is not.
         access::keep_route_restrictions(Arc::make_mut(&mut spec), &service.spec);
         before.leave_moved_routes(Arc::make_mut(&mut spec), &|_| true);

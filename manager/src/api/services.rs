@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use tonic::{Code, Request, Response, Status};
 use weft_manager_controller::{
     default_network, hold,
+    hosts::former,
     ids::{IdSource, SeededIds},
     ingress,
     volumes::{notices, writers},
@@ -148,6 +149,7 @@ impl ServiceService for Api {
             })?;
             let version = Some(service.meta.version);
             let mut previous = previous.clone();
+            former::carry_over(state, &service, &mut previous);
             if keep_restrictions {
                 state.keep_confined(&mut previous);
             }
@@ -260,8 +262,13 @@ pub(super) fn requested_update(
     let expect = (request.version != 0).then_some(request.version);
     let is_held_back = supersedes(state, service, &spec);
     let can_amend = can_amend(state, service, &spec);
+    let is_same_file = matches!(source, Source::File(_))
+        && former::differ_only_by_client(state, &service.spec, &spec)
+        && state.supports(StackRelease::LEVEL);
     let kind = match resumes(state, service, &spec) {
         true => UpdateKind::Resume,
+        // There is nothing to undo, so a rollback still returns to the release before.
+        false if is_same_file => UpdateKind::Supersede,
         false if is_held_back && can_amend => UpdateKind::Amend,
         false if is_held_back => UpdateKind::Supersede,
         false if service.release_on_trial().is_some() && can_amend => UpdateKind::Adjust,

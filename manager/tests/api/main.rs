@@ -12,6 +12,7 @@ mod join;
 mod keys;
 mod logs;
 mod networks;
+mod older_projects;
 mod own;
 mod root;
 mod services;

@@ -309,6 +309,7 @@ impl Node {
         networks: network_service_client::NetworkServiceClient,
         services: service_service_client::ServiceServiceClient,
         tasks: task_service_client::TaskServiceClient,
+        stacks: stack_service_client::StackServiceClient,
         containers: task_container_service_client::TaskContainerServiceClient,
         watches: watch_service_client::WatchServiceClient,
     }

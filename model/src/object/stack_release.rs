@@ -28,9 +28,4 @@ impl StackRelease {
     /// Level that allows the history, canaries, and [`crate::command::UpdateKind::Supersede`].
     pub const LEVEL: Level = 3;
     pub const KEPT: usize = 10;
-
-    /// Returns whether both have the same services, networks, secrets and configs.
-    pub fn has_contents_of(&self, other: &Self) -> bool {
-        self.services == other.services && self.objects == other.objects
-    }
 }

@@ -55,7 +55,7 @@ impl Draft {
                 && !names.contains(&key(&object.kind, &object.name))
         };
         let (mut specs, mut adapted) = older::adapt(&self.state, request);
-        super::hosts::correct_choice(&self.state, &mut specs);
+        super::hosts::correct_choice(&self.state, &mut specs, &mut adapted);
         if let Some(project) = request
             .services
             .iter()

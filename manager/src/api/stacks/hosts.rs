@@ -1,6 +1,6 @@
 //! Binds the services of a project to their hosts when they are deployed or removed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tonic::{Code, Status};
 use weft_manager_controller::hosts;
@@ -51,14 +51,32 @@ impl Draft {
     }
 }
 
-/// Replaces the node that a client of 0.4.0 has chosen, which knows no bindings.
-pub(super) fn correct_choice(state: &State, specs: &mut [v1::ServiceSpec]) {
+/// Replaces the node that a client of 0.4.0 has chosen, which knows no bindings. That client has printed
+/// its choice already, so each correction adds to the `notices` of its service.
+pub(super) fn correct_choice(
+    state: &State,
+    specs: &mut [v1::ServiceSpec],
+    notices: &mut BTreeMap<String, Vec<String>>,
+) {
     let labelled = || specs.iter().filter(|spec| spec.labels.contains_key(stack::HOST));
-    let Some(chosen) = labelled().find_map(|spec| spec.labels.get(stack::HOST)) else { return };
-    let chosen = format!("node.hostname=={chosen}");
+    let Some(printed) = labelled().find_map(|spec| spec.labels.get(stack::HOST)).cloned() else {
+        return;
+    };
+    let chosen = format!("node.hostname=={printed}");
     let owners = labelled().flat_map(|spec| &spec.container).map(|container| &container.network_of);
     let constrained = BTreeSet::from_iter(labelled().map(|spec| &spec.name).chain(owners).cloned());
     for spec in specs.iter_mut().filter(|spec| constrained.contains(&spec.name)) {
+        let name = &spec.name;
+        let notices = notices.entry(name.clone()).or_default();
+        let is_free = spec
+            .labels
+            .get(stack::ANY_NODE)
+            .is_some_and(|value| value.eq_ignore_ascii_case("true"));
+        if is_free && spec.labels.remove(stack::HOST).is_some() {
+            spec.placement.get_or_insert_default().constraints.retain(|other| *other != chosen);
+            notices.push(format!("{name} may run on any node, as {} says", stack::ANY_NODE));
+            continue;
+        }
         let usual = || {
             let mut all = state.host_bindings().map(|(_, binding)| binding);
             all.find(|binding| {
@@ -68,6 +86,12 @@ pub(super) fn correct_choice(state: &State, specs: &mut [v1::ServiceSpec]) {
         let Some(binding) = state.host_binding(&spec.name).or_else(usual) else { continue };
         let host =
             state.bound_host(binding).map_or(&binding.hostname, |node| &node.description.hostname);
+        if *host != printed {
+            notices.push(format!(
+                "{name} runs on {host}, not on {printed}, because the project's data is there; to move it, \
+                 copy its files and give it the constraint {chosen}"
+            ));
+        }
         spec.labels.entry(stack::HOST.to_owned()).and_modify(|label| label.clone_from(host));
         let constraints =
             spec.placement.iter_mut().flat_map(|placement| &mut placement.constraints);

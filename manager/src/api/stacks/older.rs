@@ -1,6 +1,6 @@
 //! The services of a deployment as an older client, or a file for an older release, means them.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, path::Path};
 
 use weft_model::{
     State,
@@ -54,6 +54,11 @@ pub(super) fn adapt(
                 kept.push("shared volumes".to_owned());
             }
         }
+        if let Some(present) = present.filter(|it| it.spec.in_project && level < level::LEVEL) {
+            let inner = inner_mounts(&service::spec(&present.spec), spec, request);
+            kept.extend(inner.iter().map(|mount| format!("mount at {}", mount.target)));
+            spec.container.get_or_insert_default().mounts.extend(inner);
+        }
         if let Some(present) = present {
             kept.extend(level::keep_newer(
                 "ServiceSpec",
@@ -74,6 +79,39 @@ pub(super) fn adapt(
         }
     }
     (specs, all)
+}
+
+/// Returns the mounts of `present` that show a directory of the project inside another mount. Only current
+/// clients derive them from the file, and without them the files in those directories would be hidden.
+fn inner_mounts(
+    present: &v1::ServiceSpec,
+    wanted: &v1::ServiceSpec,
+    request: &v1::DeployStackRequest,
+) -> Vec<v1::Mount> {
+    let (Some(present), Some(wanted)) = (&present.container, &wanted.container) else {
+        return Vec::new();
+    };
+    let targets = || {
+        let of_mounts = wanted.mounts.iter().map(|mount| &mount.target);
+        of_mounts.chain(wanted.configs.iter().map(|config| &config.target)).map(Path::new)
+    };
+    let is_in_file = |volume: &String| {
+        let containers = request.services.iter().flat_map(|spec| &spec.container);
+        containers.flat_map(|container| &container.mounts).any(|mount| mount.source == *volume)
+    };
+    let is_inner = |mount: &&v1::Mount| {
+        let Some(directory) = mount.volume_labels.get(weft_model::stack::DIRECTORY) else {
+            return false;
+        };
+        let (shown, target) =
+            (Path::new(directory).join(&mount.volume_subpath), Path::new(&mount.target));
+        let is_at_its_place =
+            |outer: &Path| target.strip_prefix(outer).is_ok_and(|inner| shown.ends_with(inner));
+        targets().all(|other| other != target)
+            && targets().any(is_at_its_place)
+            && is_in_file(&mount.source)
+    };
+    present.mounts.iter().filter(is_inner).cloned().collect()
 }
 
 /// Returns what a Compose project lacks while some node has not been upgraded.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tonic::{Code, Status};
 use weft_manager_controller::{
     hold,
+    hosts::former,
     ids::IdSource,
     volumes::{notices, writers},
 };
@@ -121,11 +122,7 @@ impl Draft {
         super::deploy::check_owner(&present.spec.labels, &spec.labels, "remove it first")?;
         spec.force_update = present.spec.force_update;
         spec.recreated = present.spec.recreated;
-        // The releases of 0.4.0 do not say that they are of a project.
-        if present.spec.in_project && !spec.in_project {
-            spec.in_project = true;
-            spec.readiness = present.spec.readiness;
-        }
+        former::carry_over(state, present, &mut spec);
         spec.registry_auth = present.spec.registry_auth.clone().or(spec.registry_auth);
         if spec == *present.spec || spec.differs_only_in_deployed(&present.spec) {
             return Ok(());
@@ -169,7 +166,7 @@ fn choose<'a>(state: &'a State, stack: &str, number: u64) -> Result<&'a StackRel
     let mut from_origin = all.iter().rev().skip_while(|it| it.number > origin);
     let repeated = from_origin
         .next()
-        .and_then(|last| from_origin.take_while(|it| it.has_contents_of(last)).last());
+        .and_then(|last| from_origin.take_while(|it| is_repeated(state, it, last)).last());
     // An update that was deployed twice, as with other replicas, is in two releases.
     let is_on_trial = |spec: &Arc<ServiceSpec>| {
         state.service_named(&spec.name).is_some_and(|service| {
@@ -185,4 +182,13 @@ fn choose<'a>(state: &'a State, stack: &str, number: u64) -> Result<&'a StackRel
         .and_then(|first| latest_before(first.number))
         .or_else(|| latest_before(origin))
         .ok_or_else(|| missing("no earlier release has worked".to_owned()))
+}
+
+/// Returns whether two releases are of the same files.
+fn is_repeated(state: &State, one: &StackRelease, other: &StackRelease) -> bool {
+    let mut pairs = one.services.iter().zip(&other.services);
+    one.objects == other.objects
+        && one.services.len() == other.services.len()
+        && pairs
+            .all(|(one, other)| one == other || former::differ_only_by_client(state, one, other))
 }
