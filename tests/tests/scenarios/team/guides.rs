@@ -122,7 +122,7 @@ fn nightly_backup_rebuilds_the_cluster_on_new_servers() {
         "mkdir work; cp {}/../deploy/backup.sh work; weft cluster up root@n1 root@n2; echo word | weft secret create key -
          weft node update --availability pause n2
          weft service create -q --name shop_db --init --secret key --mount src=shop_data,dst=/d {} sleep 9999
-         weft exec shop_db sh -c 'echo row >/d/table'; cd work; mkdir -p backups/mine backups/latest
+         weft exec shop_db sh -c 'echo row >/d/table'; cd work; mkdir -p backups/mine others/latest
          for day in 1 2 3 4 5 6 7; do install -D /dev/null backups/2020-01-0${{day}}T000000Z/cluster; done",
         env!("CARGO_MANIFEST_DIR"), lab.image())).ok();
     follow(&laptop, PAGE, "# Back up everything");
@@ -133,10 +133,10 @@ fn nightly_backup_rebuilds_the_cluster_on_new_servers() {
             .unwrap()
     };
     kept();
-    laptop.sh("cd work/backups; test -L latest; test -d latest.before-*").ok();
     let write = "weft --node n2 run --rm -v own:/d IMAGE sh -c 'echo row >/d/table'";
     laptop.sh(&write.replace("IMAGE", &lab.image())).ok();
     laptop.sh("cd work; ./backup.sh others; BOUND_ONLY=1 ./backup.sh bound").ok();
+    laptop.sh("cd work/others; test -L latest; test -d latest.before-*").ok();
     laptop.sh("test ! -e work/bound/latest/nodes").ok();
     laptop.sh("weft --node n2 volume create far; weft volume bind far n2").ok();
     lab.host(2).cli("system reset --force").ok();
