@@ -4,6 +4,7 @@
 pub mod former;
 mod needs;
 pub mod notices;
+pub(crate) mod twins;
 
 use std::collections::BTreeSet;
 

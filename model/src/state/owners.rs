@@ -221,8 +221,11 @@ fn remedy(spec: &ServiceSpec, other: &ServiceSpec) -> String {
         None => format!(
             "if both may write it, add shared=true to --mount; otherwise: weft service rm {name}"
         ),
-        Some(_) => format!(
-            "if both may write it, mark it with `x-weft-shared: true`; to replace {name}: weft service rm {name}, or deploy with --prune"
-        ),
+        Some(_) => {
+            let flag = if spec.in_project { "--remove-orphans" } else { "--prune" };
+            format!(
+                "to replace {name}: weft service rm {name}, or deploy with {flag}; if both may write it, mark it with `x-weft-shared: true`"
+            )
+        }
     }
 }

@@ -38,6 +38,44 @@ pub fn of_service(state: &State, service: &Service) -> Vec<String> {
     if !is_eligible(service) {
         return Vec::new();
     }
+    let mut notices = of_paths(state, service);
+    notices.extend(super::twins::notices(state, &service.spec));
+    notices.extend(of_docker_socket(state, service));
+    notices
+}
+
+/// On one host, a program with Docker's socket sees and controls its whole project.
+fn of_docker_socket(state: &State, service: &Service) -> Vec<String> {
+    let own = paths(&service.spec.container);
+    let Some(socket) = own.keys().find(|path| path.ends_with("/docker.sock")) else {
+        return Vec::new();
+    };
+    let name = &service.spec.name;
+    let mut notices = vec![format!(
+        "{name} mounts {socket}, which the daemon serves only with the setting docker-socket; it shows no \
+         labels or names of Compose, and a task that is stopped through it cannot be started there"
+    )];
+    let Some(host) = binding(state, service).and_then(|bound| state.bound_host(bound)) else {
+        return notices;
+    };
+    let may_leave = |other: &Service| {
+        let mut others = state.nodes().filter(|node| node.id != host.id);
+        others.any(|node| allows(other, node) && super::excluding(state, other, node.id).is_none())
+    };
+    let project = state.stack_services(stack::name(&service.spec.labels).unwrap_or_default());
+    let unseen =
+        Vec::from_iter(project.filter(|other| may_leave(other)).map(|other| &*other.spec.name));
+    if !unseen.is_empty() {
+        let (unseen, host) = (unseen.join(", "), &host.description.hostname);
+        notices.push(format!(
+            "{name} sees only the containers of {host}, and {unseen:.300} may run elsewhere; give those \
+             that it must see the constraint node.hostname=={host}"
+        ));
+    }
+    notices
+}
+
+fn of_paths(state: &State, service: &Service) -> Vec<String> {
     let name = &service.spec.name;
     let own = paths(&service.spec.container);
     let Some(bound) = recorded(state, service) else {

@@ -1,0 +1,92 @@
+//! Services that run the same program on a path of a host, as the old and the new name of a renamed
+//! service do. Different programs often share a path on purpose, so those do not count.
+
+use weft_model::{
+    Rejected, State,
+    spec::{ContainerSpec, Mount, ServiceSpec},
+    stack,
+};
+
+use super::needs::{paths, written};
+use crate::volumes::sharing::is_apart;
+
+/// Refuses a new service whose twin in its stack is not deployed with it.
+pub(crate) fn check(
+    state: &State,
+    spec: &ServiceSpec,
+    is_deployed_with: &dyn Fn(&ServiceSpec) -> bool,
+) -> Result<(), Rejected> {
+    let own_stack = stack::name(&spec.labels);
+    let present = state.service_named(&spec.name).map(|service| &service.spec);
+    if own_stack.is_none() || present.is_some_and(|present| is_single(present)) {
+        return Ok(());
+    }
+    let mut twins = of(state, spec).filter(|(other, _)| {
+        stack::name(&other.labels) == own_stack
+            && other.container.env == spec.container.env
+            && other.ports == spec.ports
+            && !is_deployed_with(other)
+    });
+    let Some((other, path)) = twins.next() else { return Ok(()) };
+    let other = &other.name;
+    Err(Rejected::Forbidden {
+        what: format!("{} would write {path} beside {other}", spec.name),
+        why: "they run the same program, and are not deployed together".to_owned(),
+        hint: format!(
+            "to replace {other}: weft service rm {other}; to run both, put both in the file"
+        ),
+    })
+}
+
+/// Returns a warning for each twin in another project, which may be this one under its former name.
+pub(super) fn notices(state: &State, spec: &ServiceSpec) -> Vec<String> {
+    let is_of_other_project = |other: &ServiceSpec| {
+        other.in_project && stack::name(&other.labels) != stack::name(&spec.labels)
+    };
+    let notice = |(other, path): (&ServiceSpec, String)| {
+        format!(
+            "{} and {} run the same program on {path}, and both write it",
+            spec.name, other.name
+        )
+    };
+    of(state, spec).filter(|(other, _)| is_of_other_project(other)).map(notice).collect()
+}
+
+fn of<'a>(
+    state: &'a State,
+    spec: &'a ServiceSpec,
+) -> impl Iterator<Item = (&'a ServiceSpec, String)> {
+    let own = if is_single(spec) { written_binds(&spec.container) } else { Vec::new() };
+    let has_paths = !own.is_empty();
+    let others = state.services().take_while(move |_| has_paths).map(|service| &*service.spec);
+    others
+        .filter(|other| other.name != spec.name && is_single(other))
+        .filter(|other| program(&other.container) == program(&spec.container))
+        .filter(|other| !is_apart(state, spec, other))
+        .filter_map(move |other| {
+            let (path, _) =
+                written_binds(&other.container).into_iter().find(|bind| own.contains(bind))?;
+            Some((other, path))
+        })
+}
+
+fn is_single(spec: &ServiceSpec) -> bool {
+    spec.mode.replicas() == Some(1) && !spec.mode.is_job() && spec.container.one_off.is_none()
+}
+
+/// Returns what stays the same through a rename and an upgrade of the image.
+fn program(container: &ContainerSpec) -> impl PartialEq {
+    let image = container.image.rsplit('/').next().and_then(|name| name.split([':', '@']).next());
+    (image, &container.entrypoint, &container.args)
+}
+
+/// Returns the sources and targets of the bind mounts that hold data.
+fn written_binds(container: &ContainerSpec) -> Vec<(String, &String)> {
+    let all = paths(container);
+    let binds = container.mounts.iter().filter_map(|mount| {
+        let Mount::Bind { source, target, .. } = mount else { return None };
+        let source = std::path::Path::new(source);
+        Some((written(&all).find(|path| source == std::path::Path::new(path))?.clone(), target))
+    });
+    binds.collect()
+}
