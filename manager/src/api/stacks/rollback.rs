@@ -10,7 +10,7 @@ use weft_manager_controller::{
     volumes::{notices, writers},
 };
 use weft_model::{
-    Command, ServiceId, State, access, command::UpdateKind, object::StackRelease,
+    Command, Service, ServiceId, State, access, command::UpdateKind, object::StackRelease,
     secret::SecretKind, spec::ServiceSpec,
 };
 use weft_proto::{
@@ -40,8 +40,11 @@ impl Draft {
             Vec::from_iter(release.services.iter().filter(|it| !runs_at_once(it)).cloned());
         let is_later = |name: &str| release.services.iter().all(|spec| spec.name != name);
         let mut kept = Vec::new();
+        for later in before.stack_services(stack).filter(|service| is_later(&service.spec.name)) {
+            kept.extend(self.take_routes_back(later, &specs)?);
+        }
         for spec in specs.iter_mut().map(Arc::make_mut) {
-            kept.extend(before.leave_moved_routes(spec, &is_later));
+            kept.extend(self.state.leave_moved_routes(spec, &is_later));
             if let Some(latest) =
                 access::latest_spec(&before, spec).filter(|_| request.keep_restrictions)
             {
@@ -89,6 +92,38 @@ impl Draft {
             changes: self.changes.clone(),
             notices: notices.chain(kept).collect(),
         })
+    }
+
+    /// Takes the routes of a release from a later service that does not serve them, as after a rename in a
+    /// bad release. Returns a notice for each.
+    fn take_routes_back(
+        &mut self,
+        later: &Service,
+        released: &[Arc<ServiceSpec>],
+    ) -> Result<Vec<String>, Status> {
+        let is_ready = self.state.tasks_of(later.id).any(|task| task.is_ready());
+        if is_ready && !self.broken.contains(&later.id) {
+            return Ok(Vec::new());
+        }
+        let mut spec = ServiceSpec::clone(&later.spec);
+        let mut notices = Vec::new();
+        spec.routes.retain(|route| {
+            let mut earlier = released.iter().flat_map(|spec| &spec.routes);
+            let returns =
+                earlier.any(|other| (&other.host, &other.path) == (&route.host, &route.path));
+            let name = &later.spec.name;
+            notices.extend(
+                returns.then(|| format!("route {route} leaves {name}, which does not serve it")),
+            );
+            !returns
+        });
+        if !notices.is_empty() {
+            let vips =
+                self.state.choose_vips(&spec, &later.vips).map_err(|error| refused(&error))?;
+            let (id, spec, kind) = (later.id, Arc::new(spec), UpdateKind::Update);
+            self.apply_silently(Command::UpdateService { id, expect: None, spec, vips, kind })?;
+        }
+        Ok(notices)
     }
 
     fn restore(
