@@ -292,6 +292,9 @@ impl Draft {
         check_owner(&present.spec.labels, &wire.labels, "choose another name")?;
         let force = deployment.recreate.contains(&wire.name);
         let request = v1::UpdateServiceRequest { force, ..replacement(&present, wire.clone()) };
+        if self.is_same_file_for_user(&present, &request, source) {
+            return Ok(());
+        }
         let mut command = services::requested_update(&self.state, &present, &request, source)?;
         let mut change = change(Update, "service", &wire.name);
         if let Command::UpdateService { spec, kind, .. } = &mut command {
@@ -323,6 +326,27 @@ impl Draft {
             }
         }
         self.apply(command, change)
+    }
+
+    /// Returns whether a user repeats an administrator's service, and only the client's release makes it
+    /// differ. The user may not change its tasks, so it stays as it is.
+    fn is_same_file_for_user(
+        &self,
+        present: &Service,
+        request: &v1::UpdateServiceRequest,
+        source: services::Source<'_>,
+    ) -> bool {
+        if self.state.grant().is_none() || present.spec.container.is_confined() {
+            return false;
+        }
+        let unlimited = self.state.clone().without_grant();
+        let Ok(Command::UpdateService { spec, .. }) =
+            services::requested_update(&unlimited, present, request, source)
+        else {
+            return false;
+        };
+        !spec.makes_same_tasks(&present.spec)
+            && hosts::former::differ_only_by_client(&self.state, &present.spec, &spec)
     }
 }
 

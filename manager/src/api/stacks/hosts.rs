@@ -28,6 +28,10 @@ impl Draft {
         for default in [None, request.host_node_id.parse().ok()] {
             services().try_for_each(|spec| self.bind_host(&spec.name, default))?;
         }
+        // A user with a grant sees no bindings, and has changed no service that needs one.
+        if self.state.grant().is_some() {
+            return Ok(());
+        }
         let mut deployed = services().filter_map(|spec| self.state.service_named(&spec.name));
         let Some(service) = deployed.find(|service| hosts::lacks_default(&self.state, service))
         else {

@@ -116,6 +116,22 @@ fn a_user_gets_neither_the_volume_nor_the_name_of_a_later_stack() {
 }
 
 #[test]
+fn user_releases_a_project_in_which_an_administrator_has_mounted_a_path() {
+    let (lab, _registry, image) = cluster("user-project");
+    let admin = Deployer::new(&lab, &image, "boss --admin");
+    let user = Deployer::new(&lab, &image, "ci --managers --deploy shop");
+    let file = |version: &str| {
+        let proxy = json!({ "volumes": [format!("{}/certs:/certs", lab.dir().display())] });
+        json!({ "services": { "proxy": proxy, "web": { "environment": { "VERSION": version } } } })
+    };
+    admin.deploy("--plan shop", file("1")).ok();
+    admin.cli("compose -p shop up").ok();
+    admin.deploy("--plan shop", file("2")).ok();
+    user.cli("compose -p shop up").ok();
+    admin.cli("exec shop_web env").prints(&["VERSION=2"]);
+}
+
+#[test]
 fn one_file_means_the_same_to_a_key_and_an_administrator() {
     let (lab, _registry, image) = cluster("two-deployers");
     let admin = Deployer::new(&lab, &image, "boss --admin");
