@@ -12,6 +12,7 @@ pub mod info;
 mod life_cycle;
 mod mounts;
 mod names;
+mod predecessors;
 mod project;
 mod run;
 mod selection;

@@ -82,6 +82,15 @@ pub(super) fn pack(root: &Path, holes: &BTreeMap<PathBuf, Hole>) -> io::Result<V
     zstd::encode_all(&archive.into_inner()?[..], LEVEL)
 }
 
+/// Returns whether an archive of [`pack`] has more than directories and empty files, such as mount points.
+pub(super) fn has_content(packed: &[u8]) -> bool {
+    let Ok(decoder) = zstd::Decoder::new(packed) else { return false };
+    let mut archive = tar::Archive::new(decoder);
+    archive
+        .entries()
+        .is_ok_and(|entries| entries.map_while(Result::ok).any(|entry| entry.size() > 0))
+}
+
 fn entry_name(inner: &Path) -> PathBuf {
     Path::new(ARCHIVE_ROOT).components().chain(inner.components()).collect()
 }

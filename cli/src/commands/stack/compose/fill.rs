@@ -124,7 +124,8 @@ pub(super) async fn choose_from_docker(
         };
         let is_new = !exists(client, &volume).await;
         let shown = format!("Docker's volume at {} of {}", mount.target, spec.name);
-        let directory = Directory { path, shown, volume, is_new, has_files: true };
+        let directory =
+            Directory { path, shown, volume, is_new, has_files: true, is_declared: false };
         if !is_new {
             warn_of_existing(&directory, context)?;
         } else if is_plan || !(flags.copy_data || can_ask(context)) {

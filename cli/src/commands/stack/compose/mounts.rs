@@ -50,6 +50,8 @@ pub(super) struct Directory {
     pub volume: String,
     pub is_new: bool,
     pub has_files: bool,
+    /// Whether the files say that it is data.
+    pub is_declared: bool,
 }
 
 pub(super) struct Replaced {
@@ -80,6 +82,8 @@ pub(super) fn replace(
         shown: relative(&path, &project.directory),
         is_new: !present.volumes.contains(&volume),
         has_files: has_files(&path),
+        is_declared: (replacer.all.get(&*path).into_iter().flatten())
+            .any(|usage| usage.node.text_of(CONTENT) == "data"),
         path,
         volume,
     });

@@ -10,6 +10,7 @@ use weft_proto::v1;
 use super::{
     defaults, fill, images,
     mounts::{self, Replaced},
+    predecessors,
     project::Source,
     selection::no_such_service,
 };
@@ -99,9 +100,9 @@ pub(super) async fn prepare(
             }
             Ok((project.name, deployment, replaced))
         })?;
-    let known_volumes = present.volumes;
+    let of_cluster = present;
     let present = Vec::from_iter(
-        present.services.into_iter().filter(|spec| stack::name(&spec.labels) == Some(&name)),
+        of_cluster.services.iter().copied().filter(|spec| stack::name(&spec.labels) == Some(&name)),
     );
     if args.remove_orphans {
         if leader::check_release(client, WHAT, "0.5.0").await.is_err() {
@@ -125,6 +126,10 @@ pub(super) async fn prepare(
             "the service has no image yet, and a request cannot build one",
         )
         .or_hint("give the service an `image` from a registry, or deploy with: weft compose up"));
+    }
+    predecessors::check_files(client, &directories, &deployment.request, &of_cluster).await?;
+    for text in predecessors::warnings(&name, &directories, &deployment.request, &of_cluster) {
+        warn(&text, context)?;
     }
     let mut copied =
         fill::choose(client, directories, &deployment.request, args.data, args.plan, context)
@@ -163,7 +168,7 @@ pub(super) async fn prepare(
             client,
             &name,
             &deployment.request,
-            &known_volumes,
+            &of_cluster.volumes,
             options,
             context,
         )

@@ -54,7 +54,7 @@ impl<'a> Present<'a> {
             .flat_map(|container| &container.mounts)
     }
 
-    pub(super) fn has_config(&self, name: &str) -> bool {
+    pub fn has_config(&self, name: &str) -> bool {
         let mut configs = self
             .services
             .iter()
