@@ -64,6 +64,10 @@ impl Sockets {
 fn bind(path: &Path, group: Option<&str>, run_dir: &Path) -> anyhow::Result<UnixListener> {
     anyhow::ensure!(path.is_absolute(), "expected an absolute path");
     let gid = group.map(group_id).transpose()?;
+    // A container that has mounted the missing socket leaves an empty directory.
+    if path.ends_with("docker.sock") && fs::remove_dir(path).is_ok() {
+        tracing::info!(path = %path.display(), "removed an empty directory in place of the Docker socket");
+    }
     let is_other = fs::symlink_metadata(path).is_ok_and(|found| !found.file_type().is_socket());
     anyhow::ensure!(!is_other, "the path exists and is not a socket");
     if let Some(parent) = path.parent() {

@@ -225,7 +225,7 @@ async fn refuse_if_alive(
         let is_led = answer.map_or_else(|status| is_not_member(&status), |_| true);
         is_led.then(|| manager.description.clone())
     };
-    let answers = join_all(Vec::from_iter(state.manager_nodes().map(|manager| ask(manager)))).await;
+    let answers = join_all(Vec::from_iter(state.manager_nodes().map(ask))).await;
     let Some(alive) = answers.into_iter().flatten().next() else { return Ok(()) };
     let message = format!(
         "the cluster of this backup is running: its manager {} answers at {}",
