@@ -4,6 +4,7 @@ mod data;
 mod foreground;
 mod images;
 mod life_cycle;
+mod renames;
 mod selection;
 mod shop;
 

@@ -1,6 +1,6 @@
 //! The services of a project see the data that they would see on one host.
 
-use weft_tests::Lab;
+use weft_tests::{Lab, TIMEOUT, eventually};
 
 use super::{project, project_in, sh};
 
@@ -186,4 +186,25 @@ volumes: {typo: {external: true}}
         "./dumps: files",
     ]);
     sh(&lab, "sed -i 's/external: true/driver_opts: {o: bind, device: .}/' compose.yaml; ! weft compose up 2>&1").prints(&["relative `device`"]);
+}
+
+#[test]
+fn mount_of_the_docker_socket_names_the_services_that_it_may_not_see() {
+    let lab = project_in(
+        Lab::cluster("compose-socket", 1, 1),
+        "
+services:
+  proxy: {<<: *base, volumes: ['$PWD/../docker.sock:/run/docker.sock']}
+  web: *base
+",
+    );
+    sh(&lab, "weft compose up").warns(&["docker-socket", "myapp_web may run elsewhere"]);
+
+    let socket = lab.dir().join("docker.sock");
+    assert!(socket.is_dir(), "the mount has left a directory");
+    lab.host(1).stop();
+    lab.host(1).start_with(&["--docker-socket", &socket.display().to_string()]);
+    eventually("the daemon serves the socket", TIMEOUT, || {
+        std::os::unix::net::UnixStream::connect(&socket).map_err(|error| error.to_string())
+    });
 }

@@ -1,0 +1,81 @@
+//! A service, a directory or the folder of a project gets another name, or a checkout lacks a directory.
+
+use weft_tests::{TIMEOUT, eventually};
+
+use super::{project, sh};
+
+const RENAME: &str = "sed -i 's/^  old:/  new:/' compose.yaml";
+
+#[test]
+fn two_names_of_a_service_never_write_one_path_of_the_host() {
+    let lab = project(
+        "rename-path",
+        "
+services:
+  old: {<<: *base, volumes: ['$PWD/../db:/db']}
+",
+    );
+    sh(&lab, &format!("weft compose up; {RENAME}")).ok();
+    sh(&lab, "weft compose up").refused(1, &["myapp_new would write", "beside myapp_old"]);
+    sh(&lab, "weft compose up --remove-orphans").ok();
+    sh(&lab, "weft stack rollback myapp")
+        .refused(1, &["myapp_old would write", "beside myapp_new"]);
+    sh(&lab, "weft compose -p moved up").warns(&["moved_new and myapp_new run the same program"]);
+}
+
+#[test]
+fn new_volume_names_the_one_that_a_rename_leaves_behind() {
+    let lab = project(
+        "rename-folder",
+        "
+services:
+  db: {<<: *base, volumes: ['./dbdata:/db']}
+",
+    );
+    sh(&lab, "weft compose up; weft compose exec db touch /db/row; weft compose down").ok();
+    sh(&lab, "weft compose -p moved up --plan").warns(&["myapp_dbdata-", "name: myapp"]);
+
+    let up = sh(&lab, "sed -i s/dbdata/rowdata/ compose.yaml; weft compose up");
+    up.warns(&["nothing uses the data in myapp_dbdata-"]);
+    let advice = up.stderr.lines().find_map(|line| line.split_once("was renamed: "));
+    let (_, commands) = advice.expect("the warning has commands");
+    sh(&lab, &format!("{commands}; weft compose up; weft compose exec db ls /db/row")).ok();
+}
+
+#[test]
+fn checkout_without_a_deployed_directory_does_not_empty_it() {
+    let lab = project(
+        "rename-checkout",
+        "
+services:
+  app: {<<: *base, volumes: ['./config:/config', './later:/later:ro']}
+",
+    );
+    sh(&lab, "mkdir config; echo on >config/auth; weft compose up; mv config away").ok();
+    sh(&lab, "weft compose up").refused(1, &["./config", "deployed with files"]);
+    // A directory that has never had files may become data.
+    sh(&lab, "mv away config; sed -i s/:ro// compose.yaml; weft compose up").ok();
+    sh(&lab, "weft compose exec app sh -c 'touch /later/new; cat /config/auth'").prints(&["on"]);
+}
+
+#[test]
+fn rollback_takes_the_route_from_a_renamed_service_that_does_not_run() {
+    let lab = project(
+        "rename-route",
+        "
+services:
+  old:
+    <<: *base
+    command: [httpd, -f, -h, /www]
+    x-weft-routes: [{name: shop.test, port: 80, tls: false}]
+",
+    );
+    let breaks = "sed -i 's|command: .*|command: [/missing]|' compose.yaml";
+    sh(&lab, &format!("weft compose up; {RENAME}; {breaks}")).ok();
+    assert_ne!(sh(&lab, "weft compose up --remove-orphans").code, 0);
+
+    sh(&lab, "weft stack rollback -d myapp").warns(&["shop.test leaves myapp_new"]);
+    eventually("the former service has the route", TIMEOUT, || {
+        sh(&lab, "weft route ls").has("myapp_old")
+    });
+}
