@@ -4,7 +4,6 @@
 pub mod former;
 mod needs;
 pub mod notices;
-pub(crate) mod twins;
 
 use std::collections::BTreeSet;
 
@@ -15,9 +14,10 @@ use weft_model::{
     stack,
 };
 
-use self::needs::{is_constrained, is_eligible, names_node, needs_host, paths, share_data};
+use self::needs::{is_constrained, is_eligible, names_node, needs_host};
 use crate::{
     constraints::allows,
+    host_paths::{paths, share_data},
     volumes::{self, Home, has_started},
 };
 

@@ -26,6 +26,7 @@ mod filter;
 pub mod fixtures;
 pub mod forecast;
 pub mod hold;
+mod host_paths;
 pub mod hosts;
 pub mod ids;
 pub mod ingress;

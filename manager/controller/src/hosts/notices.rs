@@ -4,10 +4,14 @@ use weft_model::{NodeId, Service, State, object::HostBinding, stack};
 
 use super::{
     binding, can_bind,
-    needs::{is_eligible, names_node, needs_host, overlaps, paths, written},
+    needs::{is_eligible, names_node, needs_host},
     recorded,
 };
-use crate::constraints::allows;
+use crate::{
+    constraints::allows,
+    host_paths::{overlaps, paths, written},
+    volumes::path_twins,
+};
 
 pub(crate) const HINT: &str = "to move the service, copy its files and give it the constraint node.hostname==NODE; \
      if all nodes share the path, give it the deploy label weft.compose.any-node=true";
@@ -39,7 +43,7 @@ pub fn of_service(state: &State, service: &Service) -> Vec<String> {
         return Vec::new();
     }
     let mut notices = of_paths(state, service);
-    notices.extend(super::twins::notices(state, &service.spec));
+    notices.extend(path_twins::notices(state, &service.spec));
     notices.extend(of_docker_socket(state, service));
     notices
 }

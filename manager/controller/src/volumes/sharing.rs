@@ -21,7 +21,7 @@ fn constrained_users<'a>(state: &'a State, name: &'a str) -> impl Iterator<Item 
 }
 
 /// Returns whether `service` has nodes to run on, and `other` may run on none of them.
-pub(crate) fn is_apart(state: &State, service: &ServiceSpec, other: &ServiceSpec) -> bool {
+pub(super) fn is_apart(state: &State, service: &ServiceSpec, other: &ServiceSpec) -> bool {
     let allows = |spec: &ServiceSpec, node| {
         spec.placement.constraints.iter().all(|constraint| constraint.allows(node))
     };

@@ -88,7 +88,7 @@ pub fn claim(
         spec.rivals.clear();
         return Ok(());
     }
-    crate::hosts::twins::check(state, spec, is_deployed_with)?;
+    super::path_twins::check(state, spec, is_deployed_with)?;
     let own = spec.clone();
     state.claim_volumes(spec, &|other| {
         is_deployed_with(other) || super::sharing::is_apart(state, &own, other)

@@ -7,11 +7,11 @@ use weft_model::{
     stack,
 };
 
-use super::needs::{paths, written};
-use crate::volumes::sharing::is_apart;
+use super::sharing::is_apart;
+use crate::host_paths::{paths, written};
 
 /// Refuses a new service whose twin in its stack is not deployed with it.
-pub(crate) fn check(
+pub(super) fn check(
     state: &State,
     spec: &ServiceSpec,
     is_deployed_with: &dyn Fn(&ServiceSpec) -> bool,
@@ -39,7 +39,7 @@ pub(crate) fn check(
 }
 
 /// Returns a warning for each twin in another project, which may be this one under its former name.
-pub(super) fn notices(state: &State, spec: &ServiceSpec) -> Vec<String> {
+pub(crate) fn notices(state: &State, spec: &ServiceSpec) -> Vec<String> {
     let is_of_other_project = |other: &ServiceSpec| {
         other.in_project && stack::name(&other.labels) != stack::name(&spec.labels)
     };
