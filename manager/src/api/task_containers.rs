@@ -3,6 +3,7 @@
 use std::{pin::Pin, sync::Arc, time::Duration};
 
 use futures::{Stream, StreamExt as _, future, stream};
+use tokio::sync::oneshot;
 use tonic::{Code, Request, Status, Streaming, transport::Channel};
 use weft_model::{Node, Task, object::NodeState};
 use weft_proto::{
@@ -26,6 +27,7 @@ use crate::{
     shared::{self, Reserved},
 };
 
+const SIGKILL: u32 = 9;
 /// Timeout for the node's first answer, and for the caller's first message.
 const ANSWER: Duration = Duration::from_secs(10);
 
@@ -168,11 +170,19 @@ impl TaskContainerService for Api {
         let mut requests = request.into_inner();
         let start = first(&mut requests).await?;
         let location = self.locate(&start.container).await?;
+        let kill = ExecRequest { request: Some(exec_request::Request::Signal(SIGKILL)) };
+        let kill = stream::iter((!start.detach).then_some(kill));
         let start = exec_request::Request::Start(Start { container: location.id(), ..start });
         let start = stream::iter([ExecRequest { request: Some(start) }]);
-        let answer =
-            location.answer(location.client.clone().exec(start.chain(passed_on(requests)))).await?;
-        Ok(answer.map(|answers| location.messages(answers)))
+        // The call to the node lasts as long as its requests do, so they must end with the caller.
+        let (is_heard, caller_left) = oneshot::channel::<()>();
+        let requests = passed_on(requests).take_until(caller_left).chain(kill);
+        let answer = location.answer(location.client.clone().exec(start.chain(requests))).await?;
+        let held = move |answer| {
+            let _is_heard = &is_heard;
+            answer
+        };
+        Ok(answer.map(|answers| location.messages(answers).map(held).boxed()))
     }
 }
 
@@ -187,8 +197,7 @@ async fn first(requests: &mut Streaming<ExecRequest>) -> Result<Start, Status> {
 }
 
 /// Passes on the caller's further messages. If the caller disconnects, the stream stays pending
-/// instead of ending: an end would look like the regular end of the command's input. The command is
-/// stopped once the response is dropped.
+/// instead of ending: an end would look like the regular end of the command's input.
 fn passed_on(requests: Streaming<ExecRequest>) -> impl Stream<Item = ExecRequest> + Send + 'static {
     requests.then(|request| async {
         match request {

@@ -132,6 +132,23 @@ fn user_releases_a_project_in_which_an_administrator_has_mounted_a_path() {
 }
 
 #[test]
+fn command_of_a_removed_user_ends() {
+    let (lab, _registry, image) = cluster("removed-shell");
+    let admin = Deployer::new(&lab, &image, "boss --admin");
+    let user = Deployer::new(&lab, &image, "dev --managers --deploy shop --exec shop");
+    user.deploy("shop", json!({ "services": { "web": {} } })).ok();
+    let count = || admin.cli("exec shop_web sh -c 'ps | grep -c \"[s]leep 120\"; true'");
+    user.cli("exec -d shop_web sleep 1200").ok();
+    std::thread::scope(|scope| {
+        let attached = scope.spawn(|| user.cli("exec shop_web sleep 120"));
+        eventually("both commands run", TIMEOUT, || count().is("2"));
+        admin.cli("user rm dev").ok();
+        assert_ne!(attached.join().unwrap().code, 0);
+    });
+    eventually("only the detached command is left", TIMEOUT, || count().is("1"));
+}
+
+#[test]
 fn one_file_means_the_same_to_a_key_and_an_administrator() {
     let (lab, _registry, image) = cluster("two-deployers");
     let admin = Deployer::new(&lab, &image, "boss --admin");
