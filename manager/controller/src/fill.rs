@@ -9,7 +9,7 @@ use weft_model::{
 use crate::ids::IdSource;
 use crate::{
     draft::Draft,
-    hold,
+    first_batch, hold,
     members::addresses,
     restart::{self, Start},
     slots::{
@@ -37,16 +37,14 @@ pub(crate) fn create(
 ) {
     let NewTask { slot, start, takes_over, held, predecessor } = new;
     let state = draft.state();
-    let is_model = |task: &&Task| keeps_spec(state, service, slot, task);
     let like = match predecessor {
         // A new slot gets the spec that the others serve.
-        None if hold::holds(state, service, slot) => state
+        None if is_held(state, service, slot, None) => state
             .tasks_of(service.id)
             .map(|task| &**task)
-            .filter(|task| task.is_live())
-            .filter(is_model)
+            .filter(|task| task.is_live() && can_copy(state, service, task))
             .min_by_key(|task| (!task.is_ready(), task.spec_version)),
-        _ => predecessor.filter(is_model),
+        _ => predecessor.filter(|task| keeps_spec(state, service, slot, task)),
     };
     let like = like.map(|task| task.id);
     draft.decide(Command::CreateTask {
@@ -61,15 +59,24 @@ pub(crate) fn create(
     });
 }
 
-/// Returns whether the successor of a task gets that task's spec: a release that has failed must
-/// not spread by crashes, reboots and drains.
+/// Returns whether the successor of a task gets that task's spec: a release that is on trial or has
+/// failed must not spread by crashes, reboots and drains.
 fn keeps_spec(state: &State, service: &Service, slot: Slot, task: &Task) -> bool {
+    can_copy(state, service, task) && is_held(state, service, slot, Some(task))
+}
+
+fn is_held(state: &State, service: &Service, slot: Slot, last: Option<&Task>) -> bool {
+    hold::holds(state, service, slot) || first_batch::spares(state, service, slot, last)
+}
+
+/// Returns whether a task has a former spec with which another one can still start.
+fn can_copy(state: &State, service: &Service, task: &Task) -> bool {
     let has_secrets = task.container.secret_versions().all(|version| {
         state.secret(version.id).is_some_and(|secret| secret.content(version.number).is_some())
     });
-    !is_current(service, task) && hold::holds(state, service, slot)
+    !is_current(service, task)
         // The nodes of volumes are looked up by the service's spec.
-&& volumes::includes(&service.spec.container, &task.container)
+        && volumes::includes(&service.spec.container, &task.container)
         && task.networks.iter().all(|usage| state.network(usage.network).is_some())
         && has_secrets
         && state.supports(Task::HANDOVER_LEVEL)

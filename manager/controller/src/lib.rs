@@ -22,6 +22,7 @@ pub mod default_network;
 mod draft;
 mod fill;
 mod filter;
+mod first_batch;
 #[doc(hidden)]
 pub mod fixtures;
 pub mod forecast;

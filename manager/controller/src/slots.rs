@@ -12,7 +12,7 @@ use crate::{
     affinity,
     draft::Draft,
     filter::carries_networks,
-    hold,
+    first_batch, hold,
     volumes::{Waiver, waiver},
 };
 
@@ -105,7 +105,11 @@ pub(crate) fn must_move(state: &State, service: &Service, task: &Task) -> bool {
 /// Returns whether the task needs no successor. An update that is held back asks for none.
 pub(crate) fn may_stay(state: &State, service: &Service, task: &Task) -> bool {
     let is_wanted = is_current(service, task) && !service.rebalance.contains_key(&task.id);
-    (is_wanted || hold::holds(state, service, task.slot)) && !must_move(state, service, task)
+    let is_held = || {
+        hold::holds(state, service, task.slot)
+            || first_batch::is_starting_stand_in(state, service, task)
+    };
+    (is_wanted || is_held()) && !must_move(state, service, task)
 }
 
 pub(crate) fn is_suitable(state: &State, service: &Service, node: &Node) -> bool {

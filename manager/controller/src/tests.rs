@@ -4,6 +4,7 @@ mod affinity;
 mod closed;
 mod copies;
 mod default_network;
+mod first_batch;
 mod handover;
 mod hosts;
 mod inherit;
