@@ -64,7 +64,7 @@ pub fn of(state: &State, service: &Service, ids: &mut dyn IdSource) -> Forecast 
     };
     let batches = replaced.len().div_ceil(batch.max(1));
     let stops_first = config.order == UpdateOrder::StopFirst
-        || replaced.iter().any(|task| volumes::is_exclusive(next, service, task.slot));
+        || replaced.iter().any(|task| volumes::overlap::is_refused(next, service, task.slot));
     let running = kept.iter().filter(|task| serves(next, task)).count();
     let kept_slots: BTreeSet<_> = kept.iter().map(|task| task.slot).collect();
     let added = match service.spec.mode.replicas() {

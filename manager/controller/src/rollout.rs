@@ -138,7 +138,7 @@ impl<'a> Rollout<'a> {
             .is_some_and(|tasks| inherit::is_restart(&self.state, self.service, tasks));
         match has_fixed_address
             || is_restart
-            || volumes::is_exclusive(&self.state, self.service, slot)
+            || volumes::overlap::is_refused(&self.state, self.service, slot)
         {
             true => UpdateOrder::StopFirst,
             false => self.config.order,
@@ -262,7 +262,8 @@ impl<'a> Rollout<'a> {
             // The old task is the way back if the first new one fails at once. With stop-first,
             // both run only after the old one's node has returned.
             let overlaps = self.order(old.slot) == UpdateOrder::StartFirst
-                || (self.update.is_some() && !volumes::is_exclusive(state, self.service, old.slot));
+                || (self.update.is_some()
+                    && !volumes::overlap::is_refused(state, self.service, old.slot));
             let until = self.watched_until(new, UpdateConfig::MONITOR).filter(|_| overlaps);
             return Phase::Overlapping(old, until.unwrap_or(self.now));
         }

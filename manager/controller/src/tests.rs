@@ -10,6 +10,7 @@ mod hosts;
 mod inherit;
 mod members;
 mod moves;
+mod overlap;
 mod placing;
 mod plugins;
 mod policies;

@@ -4,6 +4,7 @@ pub(crate) mod defined;
 pub mod forks;
 mod home;
 pub mod notices;
+pub(crate) mod overlap;
 pub(crate) mod path_twins;
 pub(crate) mod sharing;
 mod stay;

@@ -91,6 +91,11 @@ impl State {
         }
     }
 
+    /// Returns whether the cluster prevents every second writer that is not meant. Others only warn.
+    pub fn prevents_second_writers(&self) -> bool {
+        self.second_writers() == SecondWriters::None
+    }
+
     /// Returns the stack for which a volume was created, as the nodes report it.
     pub fn volume_owner(&self, name: &str) -> Option<&str> {
         self.reported_owner(name).filter(|stack| !stack.is_empty())

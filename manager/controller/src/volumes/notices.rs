@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use weft_model::{
     Node, NodeId, Service, State, Task,
     object::{NodePlugin, NodeVolumes, Slot},
-    spec::{Availability, ContainerSpec, Mount, UpdateOrder, unnamed_volume_warning},
+    spec::{Availability, ContainerSpec, Mount, unnamed_volume_warning},
 };
 
-use super::{Home, home, is_exclusive, needs_binding, node_name, sharing, slots, uses};
+use super::{Home, home, needs_binding, node_name, overlap, sharing, slots, uses};
 use crate::constraints;
 
 /// Maximum number of notices of one kind: a service may have a volume for each of many slots.
@@ -41,16 +41,7 @@ pub fn of_service(state: &State, service: &Service) -> Vec<String> {
         let (name, other) = (&service.spec.name, &other.spec.name);
         format!("{name} and {other} run the same program on volume {volume}, and both write it")
     }));
-    let orders = [Some(service.spec.update), service.spec.rollback].into_iter().flatten();
-    if orders.map(|it| it.order).any(|order| order == UpdateOrder::StartFirst)
-        && is_exclusive(state, service, Slot::Replica(1))
-    {
-        let name = &service.spec.name;
-        notices.push(format!(
-            "service {name} is updated stop-first, not start-first: two tasks would write the \
-             same volume; if they may, mark it as shared"
-        ));
-    }
+    notices.extend(overlap::notice(state, service));
     notices.extend(mounts.iter().filter_map(|mount| ignored_options(state, service, mount)));
     notices.extend(
         anonymous(&service.spec.container)

@@ -1,0 +1,67 @@
+//! Tests of `start-first` with volumes that are never bound.
+
+use weft_model::spec::{Mount, SHARED_LABEL, VolumeScope};
+
+use super::{volumes::volume, *};
+use crate::volumes::notices;
+
+/// Returns the number of tasks that run at once in an update, and the notices about that.
+fn update(mut world: World, mode: Mode, mount: Mount) -> (usize, String) {
+    world.web(1, |spec| {
+        spec.mode = mode;
+        spec.update.order = UpdateOrder::StartFirst;
+        spec.container.mounts.push(mount);
+    });
+    world.settle();
+    world.update(|spec| spec.force_update += 1);
+    let notices = notices::of_service(&world.state, world.state.service(WEB).unwrap());
+    world.run_controllers();
+    world.run_workers();
+    let running = world.live().iter().filter(|task| task.is_ready()).count();
+    world.finish();
+    assert_eq!(world.update_state(), UpdateState::Completed);
+    (running, notices.join("\n"))
+}
+
+fn with(setting: &str) -> Mount {
+    let mut mount = volume("data");
+    let Mount::Volume { name, options, labels, scope, .. } = &mut mount else { unreachable!() };
+    match setting {
+        "plain" => {}
+        "shared" => *labels = [(SHARED_LABEL.to_owned(), "true".to_owned())].into(),
+        "cache" => *scope = VolumeScope::Node,
+        "private" => *name = "data{{.Task.ID}}".to_owned(),
+        flags => {
+            let pairs = [("type", "none"), ("device", "/srv/data"), ("o", flags)];
+            *options = pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+        }
+    }
+    mount
+}
+
+#[test]
+fn task_ends_before_its_successor_writes_its_files() {
+    let single = Mode::Replicated { replicas: 1 };
+    for (mode, setting, at_once) in [
+        (Mode::Global, "plain", 1),
+        (Mode::Global, "bind", 1),
+        (single, "rw,bind", 1),
+        (Mode::Global, "shared", 2),
+        (Mode::Global, "cache", 2),
+        (Mode::Global, "private", 2),
+        (single, "addr=10.0.0.9", 2),
+    ] {
+        let (running, notices) = update(World::new(1, "10.0.0.0/24"), mode, with(setting));
+        assert_eq!(running, at_once, "{mode:?} {setting}");
+        assert_eq!(notices.contains("stop-first"), at_once == 1, "{mode:?} {setting}: {notices}");
+    }
+}
+
+#[test]
+fn cluster_of_an_earlier_version_keeps_its_order_and_warns() {
+    let mut world = World::new(1, "10.0.0.0/24");
+    world.describe(1, |node| node.compatibility = Some(3));
+    let (running, notices) = update(world, Mode::Global, with("plain"));
+    assert_eq!(running, 2);
+    assert!(notices.contains("two tasks of web write volume data"), "{notices}");
+}

@@ -1,0 +1,60 @@
+//! Whether a task and its successor may run at once, as `start-first` asks.
+
+use weft_model::{
+    Service, State,
+    object::Slot,
+    spec::{Access, Mount, UpdateOrder, VolumeScope},
+};
+
+use super::{is_exclusive, is_shared};
+use crate::templates;
+
+/// Returns whether the task of a slot must end before its successor starts.
+pub(crate) fn is_refused(state: &State, service: &Service, slot: Slot) -> bool {
+    is_exclusive(state, service, slot)
+        || (unbound_volume(service).is_some() && state.prevents_second_writers())
+}
+
+/// Returns a notice if a service asks for `start-first`, and both tasks would write one volume.
+pub(super) fn notice(state: &State, service: &Service) -> Option<String> {
+    let mut configs = [Some(service.spec.update), service.spec.rollback].into_iter().flatten();
+    configs.find(|config| config.order == UpdateOrder::StartFirst)?;
+    let name = &service.spec.name;
+    if is_refused(state, service, Slot::Replica(1)) {
+        return Some(format!(
+            "service {name} is updated stop-first, not start-first: two tasks would write the \
+             same volume; if they may, mark it as shared"
+        ));
+    }
+    let volume = unbound_volume(service)?;
+    Some(format!(
+        "two tasks of {name} write volume {volume} during an update; use the order stop-first, \
+         or mark the volume as shared"
+    ))
+}
+
+/// Returns a volume that is never bound, but has its files on a node's disk and one writer there: that of a
+/// global service, or a directory of the host with `o: bind`.
+fn unbound_volume(service: &Service) -> Option<&str> {
+    service.spec.container.mounts.iter().find_map(|mount| {
+        let Mount::Volume { name, access, scope, labels, options, driver, .. } = mount else {
+            return None;
+        };
+        let is_data = !name.is_empty()
+            && *access == Access::ReadWrite
+            && *scope == VolumeScope::Cluster
+            && !is_shared(labels)
+            && ![".Task.ID", ".Task.Name"].iter().any(|field| name.contains(field));
+        let flags = options.get("o").map_or("", String::as_str);
+        let is_directory = flags.split(',').any(|flag| ["bind", "rbind"].contains(&flag.trim()));
+        let has_one_writer = match service.spec.mode.replicas() {
+            None => options.is_empty() || is_directory,
+            Some(0 | 1) => is_directory,
+            Some(_) => {
+                let in_slot = |number| templates::in_slot(name, service, number);
+                is_directory && in_slot(1) != in_slot(2)
+            }
+        };
+        (is_data && driver.is_empty() && has_one_writer).then_some(name.as_str())
+    })
+}
