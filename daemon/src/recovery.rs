@@ -37,6 +37,9 @@ use super::{
     refusal::{failed, invalid, not_a_member},
 };
 
+const NEWER_TASKS: &str = "tasks that started after the backup stop at once, and their services return to the \
+                           specs of the backup; all volumes stay";
+
 /// Maximum time that a closed store's files may still be in use.
 const CLOSING: Duration = Duration::from_secs(10);
 
@@ -188,6 +191,7 @@ pub(super) async fn restore(
     let member = own.member(id, cluster.id, number, Role::Manager);
     keep_keys(node, DataKeys::new(cluster.spec.autolock, cluster.meta.version))?;
     let mut warnings = regained_access(&state);
+    warnings.extend(state.services().next().map(|_| NEWER_TASKS.to_owned()));
     let writer = state.node(id).map(|it| &it.description);
     if let Some(replaced) = writer.filter(|writer| writer.address != member.announced().address) {
         warnings.push(format!(

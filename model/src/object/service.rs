@@ -200,6 +200,11 @@ pub struct TaskStatus {
     pub primary_since: Option<Time>,
 }
 
+impl TaskStatus {
+    /// Message of a task that exits with 0 because of a `stop` on its node.
+    pub const STOPPED_ON_NODE: &str = "stopped by a command on its node";
+}
+
 /// Progress of a task that keeps its connections for a while before it stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Drain {

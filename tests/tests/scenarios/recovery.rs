@@ -192,7 +192,7 @@ fn backup_is_restored_on_another_machine() {
     let damaged = damaged.to_str().expect("the path is UTF-8");
     new.weft(&["cluster", "restore", damaged]).refused(1, &["damaged"]);
     new.weft(&["cluster", "restore", file, "--advertise-addr", &new.ip()])
-        .warns(&["place of node n1"]);
+        .warns(&["place of node n1", "tasks that started after the backup"]);
     assert_eq!(new.cli("cluster join-token -q worker").ok(), token);
     eventually("the worker connects to the manager at its new address", PATIENCE, || {
         let list = new.cli("node ls --format {{.Status}}").text()?;

@@ -74,6 +74,8 @@ struct Inner {
     volume_locks: suspend::VolumeLocks,
     /// Containers whose event `die` is still due.
     running: Mutex<BTreeSet<ContainerId>>,
+    /// Containers that this daemon has asked to stop since their start.
+    asked_to_stop: Mutex<BTreeSet<ContainerId>>,
 }
 
 impl Drop for Inner {
@@ -126,6 +128,7 @@ impl Embedded {
             layer_locks: locks::Locks::default(),
             suspend_locks: locks::Locks::default(),
             volume_locks: suspend::VolumeLocks::default(),
+            asked_to_stop: Mutex::default(),
             running: Mutex::default(),
         };
         Ok(Self { inner: Arc::new(inner) })

@@ -143,10 +143,14 @@ impl ContainerDriver {
     }
 
     async fn await_writers(&self, owner: &mut impl Owner, own: &Writer) -> Result<(), Abort> {
-        let Context { writers, assigned, .. } = &*self.context;
+        let Context { writers, assigned, runtime, .. } = &*self.context;
+        let is_stopping =
+            |id: &ContainerId| runtime.embedded().is_some_and(|it| it.was_asked_to_stop(id));
         let (mut departures, mut told) = (writers.departures(), false);
         loop {
-            let Err(why) = writers.enter(own, &assigned.borrow()) else { return Ok(()) };
+            let Err(why) = writers.enter(own, &assigned.borrow(), &is_stopping) else {
+                return Ok(());
+            };
             if !owner.is_wanted() {
                 return Err(Abort::Cancelled);
             }

@@ -60,13 +60,18 @@ impl Writer {
     }
 
     /// Returns why `next` must wait for the end of this container.
-    fn excludes(&self, next: &Self, (source, assignments): &Assigned) -> Option<String> {
+    fn excludes(
+        &self,
+        next: &Self,
+        (source, assignments): &Assigned,
+        is_stopping: &dyn Fn(&ContainerId) -> bool,
+    ) -> Option<String> {
         let ((id, name), data) = (self.task.as_ref()?, self.data.intersection(&next.data).next()?);
         let is_ending = match assignments.items.get(&Key::Task(*id)) {
             Some(Item::Task(task)) => task.desired != Desired::Running,
             _ => matches!(source, Source::Managers | Source::Alone),
         };
-        (is_ending && !self.companions.contains(&next.owner))
+        ((is_ending || is_stopping(&self.id)) && !self.companions.contains(&next.owner))
             .then(|| format!("waits for {name} to release {data}"))
     }
 }
@@ -88,12 +93,18 @@ impl Writers {
         all
     }
 
-    /// Adds a container that is about to start, or returns why it has to wait.
-    pub(crate) fn enter(&self, next: &Writer, assigned: &Assigned) -> Result<(), String> {
+    /// Adds a container that is about to start, or returns why it has to wait. `is_stopping` tells the
+    /// stops that the managers have not ordered.
+    pub(crate) fn enter(
+        &self,
+        next: &Writer,
+        assigned: &Assigned,
+        is_stopping: &dyn Fn(&ContainerId) -> bool,
+    ) -> Result<(), String> {
         let mut obstacle = None;
         self.0.send_if_modified(|all| {
             all.retain(|it| it.id != next.id);
-            obstacle = all.iter().find_map(|it| it.excludes(next, assigned));
+            obstacle = all.iter().find_map(|it| it.excludes(next, assigned, is_stopping));
             if obstacle.is_none() {
                 add(all, next.clone());
             }

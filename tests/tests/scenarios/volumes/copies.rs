@@ -2,7 +2,7 @@
 
 use weft_tests::{Lab, eventually};
 
-use super::{BINDINGS, ERRORS, TIMEOUT, create_db, shell, shows, warns};
+use super::{BINDINGS, ERRORS, QUICK, TIMEOUT, create_db, shell, shows, warns};
 
 /// Notes its start and its end, and ends only when the file `go` exists.
 const SLOW: &str =
@@ -47,6 +47,74 @@ fn no_container_starts_beside_a_writer_that_is_ending() {
     assert_eq!(sh("weft run --rm -v data:/data:ro $IMAGE cat /data/log").ok(), "start");
     std::fs::write(data.join("go"), "").expect("the file");
     shows(&lab, &log, "start end start start");
+}
+
+#[test]
+fn no_container_starts_beside_a_task_that_is_stopped_by_hand() {
+    let lab = Lab::cluster("volumes-stopped", 1, 0);
+    let sh = |script: &str| shell(&lab, 1, script);
+    let data = lab.host(1).state_dir().join("volumes/data/_data");
+    sh("weft volume create data").ok();
+    let noisy = SLOW.replace("trap '", "trap 'echo stop >>/data/log; ");
+    std::fs::write(data.join("slow"), noisy).expect("the script");
+    let flags = "--restart-condition none --stop-grace-period 2m --mount src=data,dst=/data";
+    sh(&format!("weft service create --name db {flags} $IMAGE sh /data/slow")).ok();
+    let log = format!("xargs <{}/log", data.display());
+    shows(&lab, &log, "start");
+
+    std::thread::scope(|threads| {
+        threads.spawn(|| sh("weft stop $(weft ps -q)").ok());
+        shows(&lab, &log, "start stop");
+        threads.spawn(|| sh("weft run -v data:/data $IMAGE sh -c 'echo run >>/data/log'").ok());
+        let decision = "is delayed|^start stop run";
+        shows(
+            &lab,
+            &format!("({log}; cat {}) | grep -E '{decision}'", lab.host(1).log().display()),
+            "",
+        );
+        std::fs::write(data.join("go"), "").expect("the file");
+    });
+    assert_eq!(sh(&log).ok(), "start stop end run");
+}
+
+#[test]
+fn restore_keeps_the_unnamed_volumes_of_newer_tasks() {
+    let lab = Lab::cluster_with_real_timers("volumes-unnamed", 1, 2);
+    let sh = |script: &str| shell(&lab, 1, script);
+    sh("weft cluster backup saved").ok();
+    let create = format!(
+        "weft service create --name db --mode global --constraint node.role==worker {QUICK} \
+         --mount dst=/data $IMAGE sh -c 'echo orders >/data/table; exec sleep 1000'"
+    );
+    sh(&create).ok();
+    let tables = |number: usize| {
+        let volumes = lab.host(number).state_dir().join("volumes");
+        shell(&lab, number, &format!("find {} -name table | xargs -r cat", volumes.display()))
+    };
+    let is_empty = |number: usize| {
+        let containers = lab.host(number).state_dir().join("containers");
+        shell(&lab, number, &format!("ls -A {}", containers.display())).is("")
+    };
+    for number in [2, 3] {
+        eventually("the task has written", TIMEOUT, || tables(number).is("orders"));
+    }
+
+    lab.host(3).kill9();
+    sh("weft cluster leave --force; weft cluster restore --advertise-addr 10.99.0.1 saved").ok();
+    lab.host(3).start();
+    for number in [2, 3] {
+        eventually("the newer task is removed", TIMEOUT, || is_empty(number));
+    }
+
+    // A removal that the managers have ordered deletes its own volume, and no other.
+    shows(&lab, "weft node ls --format {{.Status}} | xargs", "Ready Ready Ready");
+    sh(&create.replace("orders", "later")).ok();
+    eventually("the next task has written", TIMEOUT, || tables(2).has("later"));
+    eventually("the next task has written", TIMEOUT, || tables(3).has("later"));
+    sh("weft service rm db").ok();
+    for number in [2, 3] {
+        eventually("only the first volume is left", TIMEOUT, || tables(number).is("orders"));
+    }
 }
 
 #[test]

@@ -1,13 +1,14 @@
 //! The calls of [`Runtime`] for the built-in runtime.
 
 use std::{
+    collections::BTreeSet,
     fs,
     os::{
         fd::{AsFd, AsRawFd},
         unix::ffi::OsStringExt,
     },
     path::Path,
-    sync::atomic::Ordering,
+    sync::{MutexGuard, PoisonError, atomic::Ordering},
     time::Duration,
 };
 
@@ -32,6 +33,18 @@ fn start_flags(config: &ContainerConfig) -> Vec<u8> {
     let letters =
         [(config.spec.tty, b't'), (config.spec.open_stdin, b'i'), (config.stdin_once, b'o')];
     letters.into_iter().filter_map(|(wanted, letter)| wanted.then_some(letter)).collect()
+}
+
+impl Embedded {
+    /// Returns whether the container is being stopped, or has ended that way. A restart of the daemon
+    /// cancels a stop, and so forgets it.
+    pub fn was_asked_to_stop(&self, id: &ContainerId) -> bool {
+        self.asked_to_stop().contains(id)
+    }
+
+    fn asked_to_stop(&self) -> MutexGuard<'_, BTreeSet<ContainerId>> {
+        self.inner.asked_to_stop.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 #[async_trait]
@@ -131,6 +144,7 @@ impl Runtime for Embedded {
             });
         }
         copy::take_staged(&layout)?;
+        self.asked_to_stop().remove(id);
         let oom = kept.applied.oom_file.map_or_else(Vec::new, |p| p.into_os_string().into_vec());
         let mut shim = Shim::connect(id, &layout).await?;
         let start_flags = start_flags(&kept.config);
@@ -212,6 +226,7 @@ impl Runtime for Embedded {
             Phase::Created => return Err(Error::NotRunning { id: id.clone() }),
             Phase::Starting | Phase::Running => {}
         }
+        self.asked_to_stop().insert(id.clone());
         for (signal, patience) in [(signal, grace), (libc::SIGKILL, KILL_DEADLINE)] {
             match self.kill(id, signal).await {
                 // It has ended by itself, which `wait` reports.
@@ -267,6 +282,7 @@ impl Runtime for Embedded {
             tracing::warn!(%id, %error, "failed to keep the output of a task");
         }
         self.remove_locked(id).await?;
+        self.asked_to_stop().remove(id);
         if let Some(kept) = task {
             events::publish(&kept.config, "destroy", &[]);
         }

@@ -1,6 +1,6 @@
 //! The end of a task, as the managers learn it. See [`weft_model::object::Cause`].
 
-use weft_model::TaskState;
+use weft_model::{TaskState, object::TaskStatus};
 use weft_worker_runtime::Exit;
 
 pub(super) struct TaskOutcome {
@@ -31,6 +31,14 @@ impl TaskOutcome {
     /// Like every requested stop, it is followed by a new task at once, whatever the restart policy.
     pub(super) fn stopped_for_backup(self) -> Self {
         Self { message: "stopped for a backup", exit_code: self.exit_code, ..Self::shutdown() }
+    }
+
+    /// The restart policy applies as in Docker, but exit code 0 does not mean that the work is done.
+    pub(super) fn stopped_on_node(self) -> Self {
+        if self.state != TaskState::Complete {
+            return self;
+        }
+        Self { message: TaskStatus::STOPPED_ON_NODE, ..self }
     }
 
     /// Returns the result of a task that a shutdown or a power cut of its host has ended. Its exit

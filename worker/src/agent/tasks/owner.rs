@@ -1,6 +1,6 @@
 //! A task as the owner of its container: it runs once, and reports each step to the managers.
 
-use std::{path::PathBuf, pin::pin, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, path::PathBuf, pin::pin, sync::Arc, time::Duration};
 
 use tokio::sync::watch;
 use weft_model::{
@@ -77,12 +77,18 @@ pub(super) async fn run(
                 run_time: None,
             };
             let mut end = owner.run(found).await;
-            if driver.context.runtime.embedded().is_some_and(|it| it.was_interrupted(&driver.id)) {
+            let embedded = driver.context.runtime.embedded();
+            if embedded.is_some_and(|it| it.was_interrupted(&driver.id)) {
                 end = end.stopped_for_backup();
+            } else if embedded.is_some_and(|it| it.was_asked_to_stop(&driver.id)) {
+                end = end.stopped_on_node();
             }
             owner.end(end).await;
         }
-        None => driver.disconnect().await,
+        None => {
+            keep_volumes(id, &mut volumes);
+            driver.disconnect().await;
+        }
     }
     // The container and its output are kept until the managers remove the task.
     if wanted.wait_for(Option::is_none).await.is_ok() {
@@ -90,6 +96,14 @@ pub(super) async fn run(
         driver.remove_volumes(None, volumes).await;
         driver.context.health.forget(id);
         reports.forget(id);
+    }
+}
+
+/// Saves the unnamed volumes of a task that the managers do not know. They remove a task only after its
+/// release, so they have lost this one, as by a restore, and nobody has asked to delete its data.
+fn keep_volumes(id: TaskId, volumes: &mut Vec<String>) {
+    for volume in BTreeSet::from_iter(volumes.drain(..)) {
+        tracing::warn!(task = %id.short(), volume, "the managers do not know the task; its unnamed volume stays");
     }
 }
 
@@ -354,6 +368,9 @@ impl TaskOwner<'_> {
             |task: &Task| task.desired == Desired::Running && !task.status.state.is_final();
         while ended.exit_code.is_none() && self.is(may_start) {
             self.changed().await;
+        }
+        if self.wanted.borrow().is_none() {
+            keep_volumes(self.task.id, self.volumes);
         }
         report(self.reports, TaskReport { released: true, ..ended });
     }
