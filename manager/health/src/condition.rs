@@ -12,6 +12,7 @@ use weft_docker_types::{
     protobuf::ProtoTimestamp,
     text::time::timestamp,
 };
+use weft_model::object::TaskStatus;
 use weft_proto::v1::{self, DesiredState, TaskState};
 
 /// Number of failures in a row from which a running task has to prove itself.
@@ -108,13 +109,25 @@ pub(crate) fn finished(service: &v1::Service, tasks: &[&v1::Task]) -> usize {
     let policy = service.spec.as_ref().and_then(|spec| spec.restart).unwrap_or_default();
     let may_end =
         matches!(policy.condition(), v1::RestartCondition::None | v1::RestartCondition::OnFailure);
-    let done = tasks.iter().filter(|task| {
+    let is_done = |task: &&v1::Task| {
         may_end
             && task.spec_version == service.spec_version
             && state_of(task) == TaskState::Complete
-            && task.desired_state() != DesiredState::Remove
-    });
-    BTreeSet::from_iter(done.map(|task| slot(task))).len()
+            && !was_stopped_on_node(task)
+    };
+    last_of_slots(tasks).filter(is_done).count()
+}
+
+/// Returns the task of each slot that is wanted and has not ended, or else the last one to end.
+pub(crate) fn last_of_slots<'a>(tasks: &[&'a v1::Task]) -> impl Iterator<Item = &'a v1::Task> {
+    let mut kept = tasks.to_vec();
+    kept.retain(|task| task.desired_state() != DesiredState::Remove);
+    kept.sort_by_key(|task| (is_wanted(task) && state_of(task) <= TaskState::Running, since(task)));
+    BTreeMap::from_iter(kept.into_iter().map(|task| (slot(task), task))).into_values()
+}
+
+pub(crate) fn was_stopped_on_node(task: &v1::Task) -> bool {
+    task.status.as_ref().is_some_and(|status| status.message == TaskStatus::STOPPED_ON_NODE)
 }
 
 /// The last failure in a slot that has not recovered.

@@ -9,7 +9,7 @@ use weft_docker_types::json::{
     service::is_job,
     task::{delayed_stop, is_unready, is_wanted, reason, state, state_of},
 };
-use weft_model::object::SkipReason;
+use weft_model::object::{SkipReason, TaskStatus};
 use weft_proto::{
     convert::unused_log,
     v1::{self, JobRunState, TaskState},
@@ -263,18 +263,26 @@ impl Case<'_> {
             .iter()
             .filter(|task| is_retried && has_failed(task))
             .max_by_key(|task| since(task));
+        let stopped =
+            condition::last_of_slots(self.tasks).find(|task| condition::was_stopped_on_node(task));
         let why = self
             .stuck()
             .map(|stuck| stuck.reason.clone())
             .or(lost)
-            .or(failed.map(|task| end_reason(task)));
+            .or(failed.map(|task| end_reason(task)))
+            .or(stopped.map(|task| format!("{} was {}", task.name, TaskStatus::STOPPED_ON_NODE)));
         let why = why.map(|why| format!(": {why}")).unwrap_or_default();
         let text = format!(
             "{} of {} tasks run{why}",
             self.service.running_tasks, self.service.desired_tasks
         );
         let patience = if is_starting { Problem::PLANNED } else { Problem::PATIENCE };
-        Some(Problem { patience, ..self.task_problem("replicas", &text, self.ps()) })
+        let hint = match stopped {
+            Some(_) if self.spec.in_project => "weft compose start".to_owned(),
+            Some(_) => format!("weft service update --force {}", self.spec.name),
+            None => self.ps(),
+        };
+        Some(Problem { patience, ..self.task_problem("replicas", &text, hint) })
     }
 
     fn note(&self) -> Option<Problem> {

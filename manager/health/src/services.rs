@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use weft_model::{Service, ServiceId, State, Task, Time, state::Pair};
+use weft_model::{Service, ServiceId, State, Task, Time, spec::Mode, state::Pair};
 use weft_proto::convert;
 
 use crate::{Problem, Severity, Subject, crashes::Crashes, service, timestamp};
@@ -82,6 +82,7 @@ impl Services {
         problems.extend(
             self.crashes.get_mut(&service.id).and_then(|crashes| crashes.judge(service, now)),
         );
+        problems.extend(without_node(state, service));
         problems.extend(ignored_limit(state, service));
         problems.extend(paused(state, service));
         problems.extend(missing_primary(state, service));
@@ -94,6 +95,26 @@ impl Services {
         }));
         problems
     }
+}
+
+/// A global service that no node suits wants no task, and so misses none.
+fn without_node(state: &State, service: &Service) -> Option<Problem> {
+    if service.spec.mode != Mode::Global || service.stopped {
+        return None;
+    }
+    let constraints = &service.spec.placement.constraints;
+    let has_node = state.nodes().any(|node| constraints.iter().all(|it| it.allows(node)));
+    if has_node || state.tasks_of(service.id).any(|task| task.is_ready()) {
+        return None;
+    }
+    // One that has never run may wait for a kind of node that the cluster does not have.
+    let has_run = state.tasks_of(service.id).any(|task| task.ran_since.is_some());
+    let severity = if has_run { Severity::Critical } else { Severity::Note };
+    let subject = Subject::new("service", &service.spec.name).of(service.id);
+    let asked = Vec::from_iter(constraints.iter().map(ToString::to_string)).join(" and ");
+    let text = format!("{subject}: no node satisfies {asked}; no task runs");
+    let hint = "compare that with: weft node inspect NODE".to_owned();
+    Some(subject.problem("placement", severity, text, hint))
 }
 
 fn missing_primary(state: &State, service: &Service) -> Option<Problem> {

@@ -185,6 +185,31 @@ fn job_that_ends_during_a_health_check_has_finished() {
 }
 
 #[test]
+fn top_names_a_stopped_task_and_a_global_service_without_a_node() {
+    let lab = Lab::cluster("unnoticed-ends", 1, 0);
+    let sh = |script: &str| shell(&lab, 1, script);
+    let top = |line: &str| eventually(line, TIMEOUT, || sh("weft top || true").has(line));
+    sh("weft service create -d --name once --restart-condition none $IMAGE true").ok();
+    sh("weft service create -d --name gpu --mode global --constraint node.labels.gpu==1 $IMAGE true")
+        .ok();
+    for flags in ["--name db --restart-condition on-failure", "--name agent --mode global"] {
+        sh(&format!("weft service create {flags} $IMAGE sh -c '{POLITE}'")).ok();
+    }
+
+    sh("weft stop $(weft ps -q -f service=db)").ok();
+    top("problem: service db: 0 of 1 tasks run: db.1 was stopped by a command on its node");
+    sh("weft service update -d --constraint-add node.role==worker agent").ok();
+    top("problem: service agent: no node satisfies node.role==worker; no task runs");
+    top("note: service gpu: no node satisfies");
+
+    sh("weft service update --force db; weft service rollback agent").ok();
+    eventually("no problem is left", TIMEOUT, || {
+        let shown = sh("weft top").text()?;
+        if shown.contains("problem:") { Err(shown) } else { Ok(()) }
+    });
+}
+
+#[test]
 fn tasks_that_a_shutdown_has_stopped_have_not_finished() {
     let lab = Lab::cluster("shutdown", 1, 0);
     let (host, sh) = (lab.host(1), |script: &str| shell(&lab, 1, script));
