@@ -1,7 +1,7 @@
 //! Keeps a release from the other slots while its first batch is on trial. A slot that needs a task
 //! meanwhile gets a stand-in with the former spec, which the update replaces in its turn.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use weft_model::{
     Desired, Service, State, Task, Time,
@@ -48,14 +48,24 @@ fn is_open(state: &State, service: &Service) -> bool {
     let config = service.update_config();
     let batch = config.parallelism as usize;
     let begun = BTreeSet::from_iter(released(state, service).map(|task| task.slot)).len();
-    let has_lasted = |task: &Task| {
-        run_time(task, state.now()) >= Some(config.first_watch())
-            && is_in_touch(state, task)
-            && !task.status.unready
-    };
+    let has_lasted =
+        |task: &Task| seen_running(state, task, state.now()) >= Some(config.first_watch());
     // The verdict on the answers is not stored, but no second batch begins without it.
     let awaits_verdict = Clearances::is_needed(service) && begun == batch;
     begun >= batch && (awaits_verdict || !released(state, service).any(has_lasted))
+}
+
+/// Returns the run time that counts as proof: a silent node does not report that a task has ended.
+pub(crate) fn seen_running(state: &State, task: &Task, now: Time) -> Option<Duration> {
+    let unseen = seen_since(state, task)?.since(task.ran_since?);
+    run_time(task, now)?
+        .checked_sub(unseen)
+        .filter(|_| is_in_touch(state, task) && !task.status.unready)
+}
+
+/// Returns the time since which a task has run without a change in the state of its node.
+pub(crate) fn seen_since(state: &State, task: &Task) -> Option<Time> {
+    Some(task.ran_since?.max(node_of(state, task)?.since))
 }
 
 fn released<'a>(state: &'a State, service: &'a Service) -> impl Iterator<Item = &'a Task> {

@@ -18,6 +18,7 @@ use weft_model::{
 use crate::{
     clearance::{self, Clearances},
     draft::Draft,
+    first_batch::{seen_running, seen_since},
     hold, inherit,
     restart::{self, Start, run_time},
     scale::takes_global_task,
@@ -101,7 +102,8 @@ impl<'a> Rollout<'a> {
                 .clone()
                 .filter(|_| update.is_some() && Clearances::is_needed(service)),
         };
-        let has_lasted = |task: &&Arc<Task>| rollout.seen_running(task) >= Some(first_watch);
+        let has_lasted =
+            |task: &&Arc<Task>| seen_running(&rollout.state, task, now) >= Some(first_watch);
         rollout.proved = rollout.new_tasks().filter(has_lasted).map(|it| it.spec_version).collect();
         let failures = slots.iter().filter_map(|(slot, tasks)| {
             Some((*slot, &**tasks.iter().find(|task| rollout.is_failure(task, tasks))?))
@@ -147,19 +149,6 @@ impl<'a> Rollout<'a> {
 
     pub(crate) fn phases(&self) -> Vec<(Slot, Phase<'a>)> {
         self.slots.iter().map(|(slot, tasks)| (*slot, self.phase(*slot, tasks))).collect()
-    }
-
-    /// Returns the time since which a task has run without a change in the state of its node.
-    fn seen_since(&self, task: &Task) -> Option<Time> {
-        Some(task.ran_since?.max(node_of(&self.state, task)?.since))
-    }
-
-    /// Returns the run time that counts as proof: a silent node does not report that a task has ended.
-    fn seen_running(&self, task: &Task) -> Option<Duration> {
-        let unseen = self.seen_since(task)?.since(task.ran_since?);
-        run_time(task, self.now)?
-            .checked_sub(unseen)
-            .filter(|_| is_in_touch(&self.state, task) && !task.status.unready)
     }
 
     fn new_tasks(&self) -> impl Iterator<Item = &'a Arc<Task>> {
@@ -328,8 +317,8 @@ impl<'a> Rollout<'a> {
         if is_judged && self.clearances.as_ref().is_some_and(|cleared| !cleared.has(task)) {
             return Some(self.now + clearance::POLL);
         }
-        let until =
-            self.seen_since(task).filter(|_| self.is_new(task))? + self.first_watch.min(limit);
+        let until = seen_since(&self.state, task).filter(|_| self.is_new(task))?
+            + self.first_watch.min(limit);
         (!self.proved.contains(&task.spec_version) && until > self.now).then_some(until)
     }
 }
