@@ -57,7 +57,7 @@ const MUST_HAPPEN: [&str; 33] = [
 ];
 
 /// The same for the simulation of the controllers, with the cases that its invariants distinguish.
-const MUST_ROLL_OUT: [&str; 20] = [
+const MUST_ROLL_OUT: [&str; 21] = [
     "good release",
     "bad release",
     "rollback",
@@ -72,6 +72,7 @@ const MUST_ROLL_OUT: [&str; 20] = [
     "overlap",
     "handover",
     "bad handover",
+    "repair in a trial",
     "eviction",
     "switched",
     "drained volume",

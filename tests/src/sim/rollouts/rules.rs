@@ -6,9 +6,9 @@ use std::{
 };
 
 use weft_model::{
-    Command, Desired, Node, Service, ServiceId, Task, TaskState,
+    Command, Desired, Node, Service, ServiceId, Task, TaskId, TaskState,
     object::{NodeState, Slot},
-    spec::{Availability, FailureAction, UpdateOrder},
+    spec::{Availability, FailureAction, UpdateConfig, UpdateOrder},
 };
 
 use super::{
@@ -35,6 +35,9 @@ impl World {
         self.forget_slots_of_excluded_nodes();
         if let Command::SetUpdateStatus { id, status, .. } = command {
             self.event("update", format!("{:.2} {}", id.short(), status.message));
+        }
+        if let Command::CreateTask { service, slot, like, .. } = command {
+            self.check_repair(*service, *slot, *like);
         }
         let Command::Stop { task, desired } = command else { return };
         let Some(task) = self.state.task(*task).filter(|it| it.is_live()).cloned() else { return };
@@ -146,6 +149,37 @@ impl World {
         match spoiled.len() > allowed as usize {
             true => Err(format!("a bad release has replaced {} good tasks", spoiled.len())),
             false => Ok(()),
+        }
+    }
+
+    /// A slot whose good task ends beside the first batch of a bad release gets a good one again.
+    fn check_repair(&mut self, id: ServiceId, slot: Slot, like: Option<TaskId>) {
+        let Some(service) = self.state.service(id).cloned() else { return };
+        let Some(update) = service.release_on_trial() else { return };
+        let config = service.spec.update;
+        if !Release::of(&service.spec.container).is_bad()
+            || config.failure_action == FailureAction::Continue
+        {
+            return;
+        }
+        let tasks = || self.state.tasks_of(id).filter(|task| task.desired != Desired::Remove);
+        let released = tasks().filter(|task| task.spec_version == service.spec_version);
+        let batch = BTreeSet::from_iter(released.map(|task| task.slot));
+        let own = || tasks().filter(|task| task.slot == slot);
+        let Some(last) = own().max_by_key(|task| task.status.since) else { return };
+        let was_interrupted = own().all(|task| task.status.state.is_final())
+            && !last.status.error.is_empty()
+            && last.status.since >= update.started
+            && last
+                .ran_since
+                .is_some_and(|start| start + UpdateConfig::MONITOR <= last.status.since);
+        if !was_interrupted || batch.contains(&slot) || batch.len() < config.parallelism as usize {
+            return;
+        }
+        let ended = describe(last);
+        self.count("repair in a trial");
+        if like.is_none() {
+            self.violated(format!("a bad release follows {ended}, outside of its first batch"));
         }
     }
 
