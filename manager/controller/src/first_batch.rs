@@ -12,7 +12,7 @@ use weft_model::{
 use crate::{
     clearance::Clearances,
     restart::run_time,
-    slots::{is_away, is_current, is_in_touch, node_of},
+    standing::{is_away, is_current, is_in_touch, node_of},
 };
 
 /// Returns whether the next task of a slot is a stand-in. `last` is the task that it follows.

@@ -52,6 +52,7 @@ pub mod secrets;
 mod sidecar;
 mod slots;
 mod spread;
+mod standing;
 mod start_order;
 pub mod stop;
 pub mod templates;

@@ -8,6 +8,7 @@ use weft_model::{
     spec::Availability,
 };
 
+pub(crate) use crate::standing::{is_away, is_current, is_in_touch, node_of};
 use crate::{
     affinity,
     draft::Draft,
@@ -37,23 +38,9 @@ pub(crate) fn stop(draft: &mut Draft, task: &Task) {
     draft.decide(Command::Stop { task: task.id, desired });
 }
 
-pub(crate) fn node_of<'a>(state: &'a State, task: &Task) -> Option<&'a Arc<Node>> {
-    state.node(task.node?)
-}
-
 /// Returns whether the task fills its slot: it should run, has not ended, and its node is not down.
 pub(crate) fn fills(state: &State, task: &Task) -> bool {
     task.is_live() && !is_away(state, task)
-}
-
-/// Returns whether the task is on a node that is down.
-pub(crate) fn is_away(state: &State, task: &Task) -> bool {
-    node_of(state, task).is_some_and(|node| node.state == NodeState::Down)
-}
-
-/// Returns whether the task's node hears what the managers decide.
-pub(crate) fn is_in_touch(state: &State, task: &Task) -> bool {
-    node_of(state, task).is_some_and(|node| node.in_touch())
 }
 
 /// Returns whether the task was told to stop but has not ended yet, on a node that can still report
@@ -82,10 +69,6 @@ pub(crate) fn was_retired(task: &Task) -> bool {
     task.ran_since.is_some()
         && task.desired == Desired::Shutdown
         && task.cause().is_none_or(|cause| cause == Cause::Stopped)
-}
-
-pub(crate) fn is_current(service: &Service, task: &Task) -> bool {
-    task.spec_version == service.spec_version
 }
 
 /// Returns whether an operator has excluded the task's node. Constraints that came after the task
