@@ -1,4 +1,4 @@
-//! Damage tests of the log file, truncated at many positions and with flipped bits: reading it
+//! Damage tests of the log file, truncated at many positions, torn and with flipped bits: reading it
 //! returns a correct prefix of what was written, or an error.
 
 use std::fs;
@@ -20,6 +20,8 @@ use crate::types::{Blob, Entry, Payload, TypeConfig, Vote, log_id};
 /// Distances between the tested positions; prime numbers, to reach all parts of the records.
 const CUT_STEP: usize = 11;
 const FLIP_STEP: usize = 3;
+const PAYLOAD_BYTES: usize = 9;
+const SECTOR_BYTES: usize = 512;
 const TERMS: u64 = 3;
 const ENTRIES_PER_TERM: u64 = 6;
 
@@ -35,14 +37,14 @@ fn log_file(dir: &Path) -> PathBuf {
 }
 
 /// Writes a log of several terms; returns its entries and bytes.
-async fn written(dir: &Path) -> (Vec<Entry>, Vec<u8>) {
+async fn written(dir: &Path, payload_bytes: usize) -> (Vec<Entry>, Vec<u8>) {
     let mut log = open(dir).expect("opens");
     let mut all = Vec::new();
     for term in 1..=TERMS {
         log.save_vote(&Vote::new_committed(term, term)).await.expect("saves");
         for _ in 0..ENTRIES_PER_TERM {
             let index = all.len() as u64 + 1;
-            let payload = Payload::Normal(Blob(vec![index as u8; 9].into()));
+            let payload = Payload::Normal(Blob(vec![index as u8; payload_bytes].into()));
             let entry = Entry::new(log_id(term, index), payload);
             let (tell, told) = <OneshotOf<TypeConfig> as Oneshot>::channel();
             log.append([entry.clone()], IOFlushed::signal(tell)).await.expect("appends");
@@ -67,7 +69,7 @@ async fn read_back(bytes: &[u8], name: &Path) -> std::io::Result<(Option<Vote>, 
 #[tokio::test]
 async fn a_truncated_file_yields_a_prefix() {
     let home = tempfile::tempdir().expect("a directory");
-    let (all, bytes) = written(home.path()).await;
+    let (all, bytes) = written(home.path(), PAYLOAD_BYTES).await;
     let name = log_file(home.path()).file_name().map(PathBuf::from).expect("a name");
     let mut before = 0;
     for cut in (0..bytes.len()).step_by(CUT_STEP) {
@@ -83,9 +85,37 @@ async fn a_truncated_file_yields_a_prefix() {
 }
 
 #[tokio::test]
+async fn unwritten_sectors_at_the_end_count_as_missing() {
+    // Each size puts other fields of the records on the boundaries of sectors.
+    for payload_bytes in 1..40 {
+        let home = tempfile::tempdir().expect("a directory");
+        let (_, bytes) = written(home.path(), payload_bytes).await;
+        let name = log_file(home.path()).file_name().map(PathBuf::from).expect("a name");
+        for cut in (0..bytes.len()).step_by(SECTOR_BYTES) {
+            let mut torn = bytes.clone();
+            torn[cut..].fill(0);
+            let expected = read_back(&bytes[..cut], &name).await.expect("opens");
+            let found = read_back(&torn, &name).await;
+            assert_eq!(found.expect("opens"), expected, "size {payload_bytes}, zeros from {cut}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn other_damage_beside_a_torn_end_is_refused_and_kept() {
+    let home = tempfile::tempdir().expect("a directory");
+    let (_, mut bytes) = written(home.path(), SECTOR_BYTES).await;
+    bytes[SECTOR_BYTES..2 * SECTOR_BYTES].fill(0);
+    bytes[8 * SECTOR_BYTES..].fill(0);
+    fs::write(log_file(home.path()), &bytes).expect("writes");
+    assert!(open(home.path()).is_err());
+    assert_eq!(fs::read(log_file(home.path())).expect("reads"), bytes);
+}
+
+#[tokio::test]
 async fn a_flipped_bit_is_detected() {
     let home = tempfile::tempdir().expect("a directory");
-    let (all, bytes) = written(home.path()).await;
+    let (all, bytes) = written(home.path(), PAYLOAD_BYTES).await;
     let name = log_file(home.path()).file_name().map(PathBuf::from).expect("a name");
     let mut refused = 0;
     for at in (0..bytes.len()).step_by(FLIP_STEP) {

@@ -20,7 +20,7 @@ use raft_log::{Config, RaftLog, Types};
 use tokio::sync::oneshot;
 use weft_identity::Cipher;
 
-use super::{Done, LogSummary, opened, sealed};
+use super::{Done, LogSummary, opened, sealed, torn};
 use crate::directory;
 use crate::types::{LogId, Vote, log_id};
 
@@ -235,7 +235,8 @@ fn open(dir: &Path) -> io::Result<RaftLog<Records>> {
     config.wal.flush_queue_max_bytes = Some(QUEUE_BYTES);
     config.wal.flush_batch_wait = Some(GROUP_WAIT);
     config.wal.truncate_incomplete_record = Some(true);
-    let log = RaftLog::open(Arc::new(config))?;
+    let config = Arc::new(config);
+    let log = torn::open(dir, || RaftLog::open(Arc::clone(&config)))?;
     directory::make_files_private(dir)?;
     Ok(log)
 }

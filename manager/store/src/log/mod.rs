@@ -11,6 +11,7 @@ mod cuts;
 pub(crate) mod disk;
 pub(crate) mod memory;
 mod tail;
+mod torn;
 
 use std::borrow::Cow;
 use std::fmt::Debug;
