@@ -1,14 +1,19 @@
-//! Holds back the release of a service with a maximum error ratio until its answers are judged.
+//! The evidence on a release that only the leader has: which nodes it has heard, and for a service with a
+//! maximum error ratio, the verdict on the answers.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
 
-use weft_model::{Service, ServiceId, Task, TaskId};
+use weft_model::{NodeId, Service, ServiceId, Task, TaskId, Time};
 
 /// Time after which a rollout that waits for a clearance looks again.
 pub(crate) const POLL: Duration = Duration::from_millis(250);
+
+/// When this leader has first heard each node. Without a leader, nobody records that a node or its task
+/// has failed, so the time before proves nothing.
+pub type Contacts = BTreeMap<NodeId, Time>;
 
 /// By service and spec version. A release has an entry once the answers of the old one are known.
 ///

@@ -24,6 +24,7 @@ pub(crate) struct Draft {
     /// The members that a controller has not been allowed to stop in this round.
     pub(crate) delayed_stops: BTreeMap<TaskId, Obstacle>,
     pub(crate) clearances: Option<Arc<crate::clearance::Clearances>>,
+    pub(crate) contacts: Option<Arc<crate::clearance::Contacts>>,
 }
 
 impl Draft {
@@ -36,6 +37,7 @@ impl Draft {
             scope: None,
             delayed_stops: BTreeMap::new(),
             clearances: None,
+            contacts: None,
         }
     }
 

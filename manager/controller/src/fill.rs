@@ -103,7 +103,11 @@ pub(crate) fn fill(
     }
     let predecessor = last(state, tasks);
     let start = match predecessor {
-        Some(last) if is_current(service, last) || keeps_spec(state, service, slot, last) => {
+        // A stand-in starts at once, because the update waits for it.
+        Some(last)
+            if is_current(service, last)
+                || (can_copy(state, service, last) && hold::holds(state, service, slot)) =>
+        {
             restart::after(service, last, tasks, draft.now())
         }
         Some(_) | None => Some(Start::first(draft.now())),

@@ -94,6 +94,8 @@ pub struct Incremental {
     checked: Option<(State, BTreeSet<ServiceId>)>,
     /// `None`: no release waits for a judgement.
     pub clearances: Option<std::sync::Arc<clearance::Clearances>>,
+    /// `None`: all nodes have always been heard.
+    pub contacts: Option<std::sync::Arc<clearance::Contacts>>,
 }
 
 impl Incremental {
@@ -102,6 +104,7 @@ impl Incremental {
     pub fn step(&mut self, state: &State, now: Time, ids: &mut dyn IdSource) -> Step {
         let mut draft = Draft::new(state, now);
         draft.clearances.clone_from(&self.clearances);
+        draft.contacts.clone_from(&self.contacts);
         draft.scope = self.checked.as_ref().and_then(|(checked, unsettled)| {
             let mut scope = &changed_services(checked, state)? | unsettled;
             scope.extend([checked, state].into_iter().flat_map(affinity::involved));

@@ -165,7 +165,7 @@ fn finish(
         Some(_) => rollout.config.monitor.unwrap_or_default(),
         None => Default::default(),
     };
-    let until = rollout.last_start().map(|start| start + watch);
+    let until = rollout.last_watch().map(|start| start + watch);
     if let Some(at) = until.filter(|at| *at > draft.now()) {
         return draft.wake(at);
     }

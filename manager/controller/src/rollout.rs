@@ -16,9 +16,8 @@ use weft_model::{
 };
 
 use crate::{
-    clearance::{self, Clearances},
+    clearance::{self, Clearances, Contacts},
     draft::Draft,
-    first_batch::{seen_running, seen_since},
     hold, inherit,
     restart::{self, Start, run_time},
     scale::takes_global_task,
@@ -70,6 +69,7 @@ pub(crate) struct Rollout<'a> {
     failed: BTreeMap<Slot, &'a Task>,
     /// Present if the release is judged by its answers.
     pub clearances: Option<Arc<Clearances>>,
+    contacts: Option<Arc<Contacts>>,
 }
 
 impl<'a> Rollout<'a> {
@@ -101,9 +101,9 @@ impl<'a> Rollout<'a> {
                 .clearances
                 .clone()
                 .filter(|_| update.is_some() && Clearances::is_needed(service)),
+            contacts: draft.contacts.clone(),
         };
-        let has_lasted =
-            |task: &&Arc<Task>| seen_running(&rollout.state, task, now) >= Some(first_watch);
+        let has_lasted = |task: &&Arc<Task>| rollout.seen_running(task) >= Some(first_watch);
         rollout.proved = rollout.new_tasks().filter(has_lasted).map(|it| it.spec_version).collect();
         let failures = slots.iter().filter_map(|(slot, tasks)| {
             Some((*slot, &**tasks.iter().find(|task| rollout.is_failure(task, tasks))?))
@@ -130,6 +130,12 @@ impl<'a> Rollout<'a> {
         running.filter_map(|task| task.ran_since).max().filter(|start| *start >= self.began)
     }
 
+    /// Returns when the monitoring period of the last new task has begun.
+    pub(crate) fn last_watch(&self) -> Option<Time> {
+        let serving = self.new_tasks().filter(|task| serves(&self.state, task));
+        serving.filter_map(|task| self.heard_since(task)).chain([self.last_start()?]).max()
+    }
+
     /// Returns the order for a slot. Two tasks must not write to one volume or layer, or have one address.
     pub(crate) fn order(&self, slot: Slot) -> UpdateOrder {
         let container = &self.service.spec.container;
@@ -149,6 +155,26 @@ impl<'a> Rollout<'a> {
 
     pub(crate) fn phases(&self) -> Vec<(Slot, Phase<'a>)> {
         self.slots.iter().map(|(slot, tasks)| (*slot, self.phase(*slot, tasks))).collect()
+    }
+
+    /// Returns the time since which a task has run under this leader, without a change in the state of its node.
+    fn seen_since(&self, task: &Task) -> Option<Time> {
+        Some(self.heard_since(task)?.max(node_of(&self.state, task)?.since))
+    }
+
+    /// Returns the time since which a task has run, and its node has been able to tell this leader otherwise.
+    fn heard_since(&self, task: &Task) -> Option<Time> {
+        let Some(contacts) = &self.contacts else { return task.ran_since };
+        let contact = contacts.get(&task.node?).copied().unwrap_or(self.now);
+        Some(task.ran_since?.max(contact))
+    }
+
+    /// Returns the run time that counts as proof: a silent node does not report that a task has ended.
+    fn seen_running(&self, task: &Task) -> Option<Duration> {
+        let unseen = self.seen_since(task)?.since(task.ran_since?);
+        run_time(task, self.now)?
+            .checked_sub(unseen)
+            .filter(|_| is_in_touch(&self.state, task) && !task.status.unready)
     }
 
     fn new_tasks(&self) -> impl Iterator<Item = &'a Arc<Task>> {
@@ -317,8 +343,8 @@ impl<'a> Rollout<'a> {
         if is_judged && self.clearances.as_ref().is_some_and(|cleared| !cleared.has(task)) {
             return Some(self.now + clearance::POLL);
         }
-        let until = seen_since(&self.state, task).filter(|_| self.is_new(task))?
-            + self.first_watch.min(limit);
+        let until =
+            self.seen_since(task).filter(|_| self.is_new(task))? + self.first_watch.min(limit);
         (!self.proved.contains(&task.spec_version) && until > self.now).then_some(until)
     }
 }

@@ -64,6 +64,7 @@ impl Planner {
             *self = Self { due: now + RESYNC, ..Self::default() };
         }
         self.controllers.clearances = Some(core.health.clearances.load_full());
+        self.controllers.contacts = Some(core.health.contacts.load_full());
         let step = core.with_ids(|ids| self.controllers.step(&state, now, ids));
         self.due = step.wake_at.map_or(self.due, |at| at.min(self.due));
         (now, step.commands)

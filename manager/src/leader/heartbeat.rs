@@ -1,10 +1,13 @@
 //! Updates the state of nodes whose heartbeats stop or return.
 
-use std::sync::Arc;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use tokio::time::{Instant, sleep_until};
 use tracing::warn;
-use weft_model::{Command, Proposal};
+use weft_model::{Command, NodeId, Proposal};
 
 use super::RETRY;
 use crate::{dispatcher::liveness::Liveness, shared::Core};
@@ -16,6 +19,7 @@ pub(super) async fn run(core: Arc<Core>) {
         changes.mark_unchanged();
         let heard = core.sessions.heard();
         liveness.stopped = core.sessions.stopped();
+        note_contacts(&core, &heard, &liveness.stopped);
         let status = core.store.status();
         let others = status.voters.iter().map(|voter| voter.number).filter(|n| *n != status.number);
         liveness.unreachable = others.filter(|n| !status.answering.contains(n)).collect();
@@ -39,6 +43,19 @@ pub(super) async fn run(core: Arc<Core>) {
             tokio::time::sleep(late.min(core.timings.silent)).await;
         }
     }
+}
+
+/// Tells the controllers since when each node has reported to this leader.
+fn note_contacts(core: &Core, heard: &BTreeMap<NodeId, Instant>, stopped: &BTreeSet<NodeId>) {
+    let now = core.clock.now();
+    let known = core.health.contacts.load();
+    let contacts = heard.iter().filter_map(|(node, last)| {
+        let is_present = last.elapsed() < core.timings.silent && !stopped.contains(node);
+        // The clock may have been set back.
+        let first = known.get(node).map(|first| now.min(*first));
+        Some((*node, first.or(is_present.then_some(now))?))
+    });
+    core.health.contacts.store(Arc::new(contacts.collect()));
 }
 
 async fn write(core: &Core, commands: Vec<Command>) {

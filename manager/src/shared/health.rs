@@ -6,7 +6,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use weft_manager_controller::clearance::Clearances;
+use weft_manager_controller::clearance::{Clearances, Contacts};
 use weft_manager_health::{Problem, recurrence::Recurrence, services::Services, site::Site};
 use weft_model::{NodeId, Time};
 
@@ -15,6 +15,7 @@ use super::requests::Reader;
 #[derive(Default)]
 pub(crate) struct Health {
     pub clearances: ArcSwap<Clearances>,
+    pub contacts: ArcSwap<Contacts>,
     /// Held while the edges are asked, so that no request is read twice.
     pub reader: tokio::sync::Mutex<Reader>,
     memory: Mutex<Memory>,
@@ -44,5 +45,6 @@ impl Health {
         *self.reader.lock().await = Reader::default();
         *self.memory() = Memory::default();
         self.clearances.store(Default::default());
+        self.contacts.store(Default::default());
     }
 }

@@ -3,11 +3,13 @@
 use std::collections::BTreeSet;
 
 use weft_model::{
+    Time,
     command::UpdateKind,
     spec::{FailureAction, ServiceSpec},
 };
 
 use super::{replacing::release, *};
+use crate::Incremental;
 
 const MONITOR_SECONDS: u64 = 600;
 
@@ -113,9 +115,45 @@ fn slot_in_which_the_former_spec_no_longer_starts_gets_the_release() {
 #[test]
 fn crash_after_the_trial_gets_the_release() {
     let mut world = World::on_trial(|spec| spec.update.delay = Duration::from_secs(3600));
-    world.pass(MONITOR_SECONDS);
-    world.crash_last();
+    world.pass(3600);
     assert_eq!(world.released_and_serving(), (2, 4), "{}", world.outline());
+    world.crash_last();
+    assert_eq!(world.released_and_serving(), (3, 4), "{}", world.outline());
+}
+
+#[test]
+fn time_without_a_leader_proves_nothing() {
+    let monitor = Duration::from_secs(MONITOR_SECONDS);
+    // The update would begin its second batch, or complete.
+    for parallelism in [1, 0] {
+        let world = World::on_trial(|spec| spec.update.parallelism = parallelism);
+        let elected = world.now + monitor * 2;
+        let goes_on = |heard: Option<Time>, now: Time| {
+            let contacts = world.state.nodes().filter_map(|node| Some((node.id, heard?)));
+            let mut leader = Incremental::default();
+            leader.contacts = Some(Arc::new(contacts.collect()));
+            let step = leader.step(&world.state, now, &mut world.ids.clone());
+            assert!(step.wake_at.is_some() || !step.commands.is_empty());
+            !step.commands.is_empty()
+        };
+        assert!(!goes_on(None, elected + monitor), "{parallelism}");
+        assert!(!goes_on(Some(elected), elected + monitor / 2), "{parallelism}");
+        assert!(goes_on(Some(elected), elected + monitor), "{parallelism}");
+    }
+}
+
+#[test]
+fn slots_whose_node_reports_first_after_a_power_cut_are_spared() {
+    let mut world = World::on_trial(|_| {});
+    world.now = world.now + Duration::from_secs(2 * MONITOR_SECONDS);
+    let task = world.live().remove(3);
+    world.report(task.node.unwrap(), &task, TaskState::Failed);
+    let mut leader = Incremental::default();
+    leader.contacts = Some(Arc::default());
+    for command in leader.step(&world.state, world.now, &mut world.ids).commands {
+        world.apply(command);
+    }
+    assert_eq!(world.outline(), "1:new@n1 2:old@n2 3:old@n3 4:old@n4?");
 }
 
 #[test]
