@@ -16,6 +16,7 @@ use weft_model::{
 };
 
 use crate::{
+    clearance::Contacts,
     draft::Draft,
     hold, rollout, scale,
     slots::{self, fills, is_current, is_ending, is_in_touch, matches_spec, node_of, serves},
@@ -28,6 +29,8 @@ const NAMED_MAX: usize = 3;
 const LEVEL: weft_model::schema::Level = 4;
 /// Time for a node to report a stop that it has claimed, beyond the task's grace period.
 const CLAIM: Duration = Duration::from_secs(30);
+/// Time for a node that has just reached a leader to report the tasks that have ended.
+const REPORTS: Duration = Duration::from_secs(1);
 
 /// Reason why a member keeps running.
 #[derive(Clone, Debug)]
@@ -57,7 +60,13 @@ enum Absence {
 ///
 /// # Errors
 /// If it serves, and as many other members are missing as its service updates at once.
-pub fn check_stop(state: &State, task: &Task, now: Time) -> Result<(), Wait> {
+/// With `contacts`, so is a member on a node that this leader has not heard.
+pub fn check_stop(
+    state: &State,
+    task: &Task,
+    now: Time,
+    contacts: Option<&Contacts>,
+) -> Result<(), Wait> {
     let service = state.service(task.service).filter(|service| service.has_members());
     let Some(service) =
         service.filter(|service| task.is_ready() && service.missing_allowed() < usize::MAX)
@@ -66,7 +75,8 @@ pub fn check_stop(state: &State, task: &Task, now: Time) -> Result<(), Wait> {
     };
     let mut missing = Vec::new();
     for member in all(state, service).iter().filter(|member| !member.has(task)) {
-        missing.extend(member.absence(state, task, now).map(|absence| (member.name(), absence)));
+        let absence = member.absence(state, task, now).or_else(|| member.unheard(contacts?, now));
+        missing.extend(absence.map(|absence| (member.name(), absence)));
     }
     if missing.len() < service.missing_allowed() {
         return Ok(());
@@ -118,10 +128,11 @@ pub fn claim_stops<'a>(
     state: &State,
     tasks: impl Iterator<Item = &'a Arc<Task>>,
     now: Time,
+    contacts: Option<&Contacts>,
 ) -> Result<Vec<Command>, Wait> {
     let mut commands = Vec::new();
     for task in tasks {
-        check_stop(state, task, now)?;
+        check_stop(state, task, now, contacts)?;
         if state.supports(LEVEL)
             && state.service(task.service).is_some_and(|service| service.has_members())
         {
@@ -136,7 +147,9 @@ pub fn claim_stops<'a>(
 
 /// Asks [`check_stop`] for a controller, and notes the reason of a refusal for [`explain`].
 pub(crate) fn may_stop(draft: &mut Draft, task: &Task) -> bool {
-    let Err(wait) = check_stop(draft.state(), task, draft.now()) else { return true };
+    let Err(wait) = check_stop(draft.state(), task, draft.now(), draft.contacts.as_deref()) else {
+        return true;
+    };
     if let Some(until) = wait.until {
         draft.wake(until);
     }
@@ -195,7 +208,7 @@ pub fn notices(state: &State, service: &Service) -> Vec<String> {
     let wait = outdated
         .chain(surplus())
         .find(|task| serves(state, task))
-        .and_then(|task| check_stop(state, task, state.now()).err())
+        .and_then(|task| check_stop(state, task, state.now(), None).err())
         .filter(|wait| !wait.obstacle.hint.is_empty());
     let mut notices = Vec::from_iter(
         wait.map(|Wait { obstacle, .. }| format!("{}; {}", obstacle.reason, obstacle.hint)),
@@ -292,6 +305,14 @@ impl Member<'_> {
         let has_returned =
             self.tasks.iter().any(|old| old.id != task.id && old.ran_since.is_some());
         (has_returned && until > now).then_some(Absence::Until(until, "has only just started"))
+    }
+
+    /// The stored state of a node is what the former leader knew. Its host may have failed since.
+    fn unheard(&self, contacts: &Contacts, now: Time) -> Option<Absence> {
+        let nodes = self.tasks.iter().filter(|task| task.is_ready()).filter_map(|task| task.node);
+        let first = nodes.filter_map(|node| contacts.get(&node).copied()).min();
+        let until = first.unwrap_or(now) + REPORTS;
+        (until > now).then_some(Absence::Until(until, "has yet to report to the new leader"))
     }
 
     fn without_service(&self, state: &State) -> Absence {

@@ -142,6 +142,7 @@ impl BindingService for Api {
                     state,
                     own,
                     manager.core.clock.now(),
+                    Some(&manager.core.health.contacts.load()),
                 ) {
                     Ok(commands) => (commands, None),
                     Err(wait) => (Vec::new(), Some(wait.obstacle)),

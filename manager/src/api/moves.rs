@@ -53,7 +53,7 @@ impl VolumeMoveService for Api {
                 notices = Vec::from_iter(crowding::notices(state, &[(group, target)]));
                 let waits = group
                     .holders(state)
-                    .filter_map(|task| members::check_stop(state, task, state.now()).err());
+                    .filter_map(|task| members::check_stop(state, task, state.now(), None).err());
                 let lasting = waits.filter(|wait| request.plan && !wait.obstacle.hint.is_empty());
                 notices.extend(
                     lasting.map(|wait| format!("the move waits: {}", wait.obstacle.reason)),
@@ -132,10 +132,11 @@ impl VolumeMoveService for Api {
         let (node, now) = (resolve::node(&state, &request.node, asked)?, manager.core.clock.now());
         let interruptions = absence::interruptions(&state, &node);
         if request.reboot {
+            let contacts = manager.core.health.contacts.load_full();
             return Ok(Response::new(v1::PlanDrainResponse {
                 tasks: show::names(absence::in_transit(&state, &node)),
                 drained: node.spec.availability == Availability::Drain,
-                waits: show::waits(absence::reboot_obstacles(&state, &node, now)),
+                waits: show::waits(absence::reboot_obstacles(&state, &node, now, Some(&contacts))),
                 interruptions,
                 ..Default::default()
             }));
@@ -167,7 +168,7 @@ impl VolumeMoveService for Api {
         notices.extend(crowded);
         let staying = volumes::unbound_data(&state, &node);
         Ok(Response::new(v1::PlanDrainResponse {
-            waits: show::waits(absence::waits(&state, &node, now)),
+            waits: show::waits(absence::waits(&state, &node, now, None)),
             interruptions,
             staying,
             moves,

@@ -9,22 +9,28 @@ use weft_model::{
 
 use super::{all, check_stop, override_hint};
 use crate::{
+    clearance::Contacts,
     slots::{is_in_touch, must_move, node_of, serves},
     volumes::{self, Obstacle},
 };
 
 /// Returns why the members on a node may not stop now, once for each service.
-pub fn waits(state: &State, node: &Node, now: Time) -> Vec<Obstacle> {
+pub fn waits(state: &State, node: &Node, now: Time, contacts: Option<&Contacts>) -> Vec<Obstacle> {
     let of_service = |service: &Service| {
         let mut tasks = state.tasks_of(service.id).filter(|task| task.node == Some(node.id));
-        tasks.find_map(|task| check_stop(state, task, now).err())
+        tasks.find_map(|task| check_stop(state, task, now, contacts).err())
     };
     services_on(state, node).filter_map(of_service).map(|wait| wait.obstacle).collect()
 }
 
 /// Returns why a node may not reboot now, apart from the tasks that have yet to leave it.
-pub fn reboot_obstacles(state: &State, node: &Node, now: Time) -> Vec<Obstacle> {
-    let mut obstacles = waits(state, node, now);
+pub fn reboot_obstacles(
+    state: &State,
+    node: &Node,
+    now: Time,
+    contacts: Option<&Contacts>,
+) -> Vec<Obstacle> {
+    let mut obstacles = waits(state, node, now, contacts);
     for service in services_on(state, node).filter(|service| service.has_members()) {
         obstacles.extend(too_many(state, service, node));
         obstacles.extend(unproved(state, service, node, now));

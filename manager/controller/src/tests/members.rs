@@ -199,7 +199,7 @@ fn update_that_ends_the_membership_still_stops_the_services_in_turn() {
 
 fn reboot_obstacles(world: &World, number: u8) -> Vec<String> {
     let node = world.state.node(node_id(number)).unwrap();
-    let obstacles = crate::members::absence::reboot_obstacles(&world.state, node, world.now);
+    let obstacles = crate::members::absence::reboot_obstacles(&world.state, node, world.now, None);
     obstacles.into_iter().map(|obstacle| obstacle.reason).collect()
 }
 
@@ -307,7 +307,12 @@ fn members_keep_their_addresses() {
 fn stop_that_a_node_has_claimed_holds_up_others_until_it_expires() {
     let mut world = World::running(3, 3, by_slot);
     let claim = |world: &World, index: usize| {
-        crate::members::claim_stops(&world.state, world.live().get(index).into_iter(), world.now)
+        crate::members::claim_stops(
+            &world.state,
+            world.live().get(index).into_iter(),
+            world.now,
+            None,
+        )
     };
     claim(&world, 2).unwrap().into_iter().for_each(|command| world.apply(command));
     assert!(claim(&world, 1).is_err());
@@ -316,6 +321,25 @@ fn stop_that_a_node_has_claimed_holds_up_others_until_it_expires() {
     world.assert_pending("web.3 stops for a backup");
     world.finish();
     assert_eq!(world.outline(), "1:new@n1 2:new@n2 3:new@n3");
+}
+
+#[test]
+fn new_leader_stops_no_member_before_it_has_heard_of_the_others() {
+    let mut world = World::running(3, 3, by_slot);
+    world.update(renew);
+    let replaces = |heard: &[u8], seconds: u64| {
+        let contacts = heard.iter().map(|number| (node_id(*number), world.now));
+        let mut leader = crate::Incremental::default();
+        leader.contacts = Some(Arc::new(contacts.collect()));
+        let now = world.now + Duration::from_secs(seconds);
+        let step = leader.step(&world.state, now, &mut world.ids.clone());
+        let replaces = step.commands.iter().any(|it| matches!(it, Command::CreateTask { .. }));
+        assert!(replaces || step.wake_at.is_some());
+        replaces
+    };
+    assert!(!replaces(&[1], 60));
+    assert!(!replaces(&[1, 2, 3], 0));
+    assert!(replaces(&[1, 2, 3], 1));
 }
 
 #[test]
