@@ -89,7 +89,7 @@ impl VolumePeerService for Sources {
     ) -> Reply<v1::MeasureVolumesResponse> {
         let (volumes, mut size) = (Volumes::new(&self.state_dir), 0);
         let v1::MeasureVolumesRequest { volumes: names, paths } = request.into_inner();
-        blocking(move || check_paths(&paths)).await?.map_err(Status::failed_precondition)?;
+        check_paths(&paths).await.map_err(Status::failed_precondition)?;
         for name in names {
             let volumes = volumes.clone();
             size += size_of(&movable(blocking(move || volumes.get(&name)).await?)?).await?;

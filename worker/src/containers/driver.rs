@@ -5,6 +5,7 @@
 
 use std::{path::PathBuf, pin::pin, sync::Arc, time::Duration};
 
+use futures::FutureExt as _;
 use weft_model::{
     Rejected, State,
     error::chain,
@@ -18,6 +19,7 @@ use weft_worker_runtime::{
 
 use super::context::Context;
 use super::health::{self, Health};
+use super::host_paths;
 use super::writers::Writer;
 use crate::{
     network::desired::key_of, network::drivers::PluginEndpoint, network::reconciler::SandboxConfig,
@@ -124,6 +126,10 @@ impl ContainerDriver {
         let labels = config.as_ref().map(|it| it.spec.labels.clone()).unwrap_or_default();
         let volume_drivers = &self.context.volume_drivers;
         while_wanted(owner, volume_drivers.provide_all(&mounts)).await?;
+        // The runtime reads these paths under a lock that every list of containers needs.
+        for path in Vec::from_iter(host_paths::of(&mounts)) {
+            while_wanted(owner, host_paths::answered(path).map(|_error| Ok(()))).await?;
+        }
         let Created { netns, dns, .. } = match config {
             Some(config) => runtime.create(config).await?,
             None => runtime.renew(&self.id).await?,
@@ -352,7 +358,7 @@ impl ContainerDriver {
     }
 }
 
-/// Waits for volume drivers, unless the start is cancelled meanwhile.
+/// Waits for volume drivers or file systems, unless the start is cancelled meanwhile.
 async fn while_wanted(
     owner: &mut impl Owner,
     calls: impl Future<Output = Result<(), crate::plugins::volumes::Error>>,

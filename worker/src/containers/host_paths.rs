@@ -3,28 +3,41 @@
 use std::{collections::BTreeMap, fs, sync::Mutex, thread};
 
 use tokio::sync::watch;
+use weft_model::spec::Mount;
 
 use crate::mutex::lock;
 
-/// The calls that have not returned. A path that hangs costs one thread, however many wait for it.
-static PENDING: Mutex<BTreeMap<String, watch::Receiver<()>>> = Mutex::new(BTreeMap::new());
+/// A call of stat(2). It has the error, if any, once its sender is gone.
+type Call = watch::Receiver<Option<String>>;
 
-/// Returns when the file system of a path has answered, whatever the answer. Cancel-safe.
-pub(crate) async fn answered(path: &str) {
+/// The calls that have not returned. A path that hangs costs one thread, however many wait for it.
+static PENDING: Mutex<BTreeMap<String, Call>> = Mutex::new(BTreeMap::new());
+
+/// Returns the paths of the host that the mounts name.
+pub(crate) fn of(mounts: &[Mount]) -> impl Iterator<Item = &str> {
+    let sources = mounts.iter().filter_map(|mount| match mount {
+        Mount::Bind { source, .. } => Some(source.as_str()),
+        Mount::Volume { options, .. } => options.get("device").map(String::as_str),
+        Mount::Tmpfs { .. } => None,
+    });
+    sources.filter(|path| path.starts_with('/'))
+}
+
+/// Returns when the file system of a path has answered, with its error if any. Cancel-safe.
+pub(crate) async fn answered(path: &str) -> Option<String> {
     let mut call = {
         let mut pending = lock(&PENDING);
         pending.retain(|_, call| call.has_changed().is_ok());
         pending.entry(path.to_owned()).or_insert_with(|| ask(path.to_owned())).clone()
     };
-    // The thread sends nothing, so this returns when it ends.
-    let _ = call.changed().await;
+    while call.changed().await.is_ok() {}
+    call.borrow().clone()
 }
 
-fn ask(path: String) -> watch::Receiver<()> {
-    let (running, call) = watch::channel(());
+fn ask(path: String) -> Call {
+    let (result, call) = watch::channel(None);
     let spawned = thread::Builder::new().spawn(move || {
-        let _running = running;
-        fs::metadata(path)
+        result.send_replace(fs::metadata(path).err().map(|error| error.to_string()));
     });
     if let Err(error) = spawned {
         tracing::warn!(%error, "failed to start a thread to check a path");

@@ -13,10 +13,13 @@ use weft_worker_transfer as transfer;
 
 use crate::{
     cluster::{Assigned, Leader},
-    containers::context::Context,
+    containers::{context::Context, host_paths},
 };
 
 const RETRY: Duration = Duration::from_secs(1);
+/// Time for a path of the host to answer. A move that waits holds up the other moves of its nodes,
+/// and a plan waits 8 s for this check.
+const PATH_PATIENCE: Duration = Duration::from_secs(5);
 /// Space that a move leaves free: a manager refuses all changes below 64 MiB.
 const RESERVE: u64 = 80 << 20;
 
@@ -126,12 +129,17 @@ pub(crate) fn free_space(volumes: &Volumes) -> io::Result<u64> {
     Ok(disk.blocks_available().saturating_mul(disk.fragment_size()).saturating_sub(RESERVE))
 }
 
-/// Checks that this node has the paths that the arriving services need. Blocks.
-pub(crate) fn check_paths(paths: &BTreeMap<String, String>) -> Result<(), String> {
-    paths.iter().try_for_each(|(path, service)| {
-        let failed = |error| format!("service {service} needs {path} on the target: {error}");
-        std::fs::metadata(path).map(drop).map_err(failed)
-    })
+/// Checks that this node has the paths that the arriving services need.
+pub(crate) async fn check_paths(paths: &BTreeMap<String, String>) -> Result<(), String> {
+    for (path, service) in paths {
+        let error = match tokio::time::timeout(PATH_PATIENCE, host_paths::answered(path)).await {
+            Ok(None) => continue,
+            Ok(Some(error)) => error,
+            Err(_) => "its file system does not answer".to_owned(),
+        };
+        return Err(format!("service {service} needs {path} on the target: {error}"));
+    }
+    Ok(())
 }
 
 /// Returns the name of a running container that mounts a volume; one of a task only with `tasks`.

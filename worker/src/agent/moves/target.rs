@@ -154,8 +154,7 @@ async fn check_space(part: &Part, size: u64, staged: Vec<PathBuf>) -> Result<(),
 /// Checks that the tasks can start here. Returns their images, which are not removed while the
 /// result exists.
 async fn prepare_starts(part: &Part) -> Result<Vec<Prepared>, Failure> {
-    let item = part.current();
-    on_disk(&part.context, move |_| check_paths(&item.paths).map_err(Failure::Other)).await?;
+    check_paths(&part.current().paths).await.map_err(Failure::Other)?;
     let mut all = Vec::new();
     for task in &part.current().images {
         let failed = |why| {

@@ -10,10 +10,7 @@ use tokio::{
     sync::watch,
     time::{Instant, sleep, timeout},
 };
-use weft_model::{
-    Task,
-    spec::{Mount, ROOTFS},
-};
+use weft_model::{Task, spec::ROOTFS};
 use weft_proto::convert::value;
 
 use crate::containers::{driver::Abort, host_paths};
@@ -27,13 +24,8 @@ pub(super) async fn for_paths(
     wanted: &mut watch::Receiver<Option<Arc<Task>>>,
     report: impl Fn(String),
 ) -> Result<(), Abort> {
-    let sources = task.container.mounts.iter().filter_map(|mount| match mount {
-        Mount::Bind { source, .. } => Some(source.as_str()),
-        Mount::Volume { options, .. } => options.get("device").map(String::as_str),
-        Mount::Tmpfs { .. } => None,
-    });
-    let paths = sources.chain(task.container.image.strip_prefix(ROOTFS));
-    for path in Vec::from_iter(paths.filter(|path| path.starts_with('/'))) {
+    let root = task.container.image.strip_prefix(ROOTFS).filter(|path| path.starts_with('/'));
+    for path in Vec::from_iter(host_paths::of(&task.container.mounts).chain(root)) {
         let mut answered = pin!(host_paths::answered(path));
         if timeout(SLOW, &mut answered).await.is_ok() {
             continue;
@@ -41,7 +33,7 @@ pub(super) async fn for_paths(
         report(format!("waiting to mount {path}, whose file system does not answer"));
         let is_given_up = |task: &Option<Arc<Task>>| !task.as_deref().is_some_and(Task::is_live);
         tokio::select! {
-            () = answered => {}
+            _ = answered => {}
             Ok(_) = wanted.wait_for(is_given_up) => return Err(Abort::Cancelled),
         }
     }
