@@ -9,3 +9,4 @@ pub mod name_service;
 pub mod netns;
 pub mod resolv_conf;
 pub mod resources;
+pub mod silent_mounts;

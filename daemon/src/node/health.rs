@@ -1,15 +1,15 @@
 //! This node's report about its resources.
 
-use std::{path::PathBuf, sync::Weak, time::Duration};
+use std::{collections::BTreeMap, path::PathBuf, sync::Weak, time::Duration};
 
 use weft_model::{
-    Task,
+    Task, TaskId,
     object::NodeHealth,
     spec::{Access, Mount},
 };
 use weft_worker::{
     diagnostics::doctor::platform::Platform,
-    host::{backups, mounted_disks, resources},
+    host::{backups, mounted_disks, resources, silent_mounts},
     network::desired::AssignmentIndex,
     runtime::ContainerId,
 };
@@ -53,6 +53,7 @@ impl Node {
                 .filter(|task| self.is_paused(task))
                 .map(|task| task.id)
                 .collect(),
+            silent_mounts: self.silent_mounts(&tasks),
             shortages,
             missing_controllers: Platform::read_missing_controllers()
                 .into_iter()
@@ -72,6 +73,41 @@ impl Node {
             }
             _ => None,
         }
+    }
+
+    /// Looks through a container, because a network volume is mounted nowhere else. One container
+    /// stands for all that mount the same source.
+    fn silent_mounts(&self, tasks: &[&Task]) -> BTreeMap<TaskId, String> {
+        let mut probed = BTreeMap::new();
+        let mut users = Vec::new();
+        for task in tasks {
+            for mount in &task.container.mounts {
+                let Some(source) = self.outside_source(mount) else { continue };
+                let Some(root) = self.running_root(task) else { break };
+                let inside = || root.join(mount.target().trim_start_matches('/'));
+                users.push((task.id, mount, probed.entry(source).or_insert_with(inside).clone()));
+            }
+        }
+        let silent = silent_mounts::among(probed.into_values().collect());
+        users.retain(|(_, _, path)| silent.contains(path));
+        users.into_iter().map(|(task, mount, _)| (task, mount.target().to_owned())).collect()
+    }
+
+    /// Returns the path or the name of what a mount shows, unless the state directory holds it.
+    fn outside_source<'a>(&self, mount: &'a Mount) -> Option<&'a str> {
+        match mount {
+            Mount::Bind { source, .. } => Some(source),
+            Mount::Volume { name, .. } => {
+                let volume = self.worker.volumes().get(name).ok()?;
+                (!volume.options.is_empty() || !volume.driver.is_empty()).then_some(name)
+            }
+            Mount::Tmpfs { .. } => None,
+        }
+    }
+
+    fn running_root(&self, task: &Task) -> Option<PathBuf> {
+        let id = ContainerId::new(task.id.to_string()).ok()?;
+        self.worker.runtime().embedded()?.running_root(&id)
     }
 
     fn is_paused(&self, task: &Task) -> bool {

@@ -85,6 +85,7 @@ impl Services {
         problems.extend(without_node(state, service));
         problems.extend(ignored_limit(state, service));
         problems.extend(paused(state, service));
+        problems.extend(silent_mount(state, service));
         problems.extend(missing_primary(state, service));
 
         let subject = Subject::new("hazard", &service.spec.name).of(service.id);
@@ -147,6 +148,22 @@ fn paused(state: &State, service: &Service) -> Option<Problem> {
             patience: Problem::PLANNED,
             ..subject.problem("paused", Severity::Warning, text, hint)
         })
+    })
+}
+
+/// The task still counts as running, but each of its processes that uses the path hangs.
+fn silent_mount(state: &State, service: &Service) -> Option<Problem> {
+    state.tasks_of(service.id).filter(|task| task.is_live()).find_map(|task| {
+        let node = &state.node(task.node?)?.description;
+        let path = node.health.silent_mounts.get(&task.id)?;
+        let subject = Subject::new("service", &service.spec.name).of(service.id);
+        let text = format!(
+            "{subject}: the file system at {path} in {} on {} does not answer",
+            task.name(),
+            node.hostname
+        );
+        let hint = format!("check its server; on {}: dmesg", node.hostname);
+        Some(subject.problem("mount", Severity::Critical, text, hint))
     })
 }
 

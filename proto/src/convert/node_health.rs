@@ -6,12 +6,18 @@ use super::value;
 use crate::v1::{self, node_health};
 
 const ITEMS_MAX: usize = 16;
-const PAUSED_MAX: usize = 256;
+const TASKS_MAX: usize = 256;
 const TEXT_MAX: usize = 255;
 
 pub(super) fn health(health: &NodeHealth) -> v1::NodeHealth {
-    let NodeHealth { start_error, shortages, missing_controllers, paused_tasks, backups } =
-        health.clone();
+    let NodeHealth {
+        start_error,
+        shortages,
+        missing_controllers,
+        paused_tasks,
+        silent_mounts,
+        backups,
+    } = health.clone();
     let shortages = shortages.into_iter().map(|Shortage { resource, percent, hint }| {
         node_health::Shortage { resource, percent, hint }
     });
@@ -23,14 +29,21 @@ pub(super) fn health(health: &NodeHealth) -> v1::NodeHealth {
         shortages: shortages.collect(),
         missing_controllers: missing_controllers.into_iter().collect(),
         paused_tasks: paused_tasks.iter().map(ToString::to_string).collect(),
+        silent_mounts: silent_mounts.into_iter().map(|(id, path)| (id.to_string(), path)).collect(),
         backups: backups.collect(),
     }
 }
 
 /// Cuts the report to its limits, so that a node cannot fill the log.
 pub(super) fn health_of(wire: v1::NodeHealth) -> NodeHealth {
-    let v1::NodeHealth { start_error, shortages, missing_controllers, paused_tasks, backups } =
-        wire;
+    let v1::NodeHealth {
+        start_error,
+        shortages,
+        missing_controllers,
+        paused_tasks,
+        silent_mounts,
+        backups,
+    } = wire;
     let cut = |text: String| format!("{text:.TEXT_MAX$}");
     let shortages = shortages.into_iter().take(ITEMS_MAX).map(|shortage| Shortage {
         resource: cut(shortage.resource),
@@ -40,9 +53,12 @@ pub(super) fn health_of(wire: v1::NodeHealth) -> NodeHealth {
     let backups = backups.into_iter().take(NodeVolumes::MAX).map(|(name, backups)| {
         (cut(name), backups.times.iter().take(NodeHealth::BACKUPS_KEPT).map(value::time).collect())
     });
+    let silent_mounts =
+        silent_mounts.into_iter().filter_map(|(id, path)| Some((id.parse().ok()?, cut(path))));
     NodeHealth {
         start_error: cut(start_error),
-        paused_tasks: paused_tasks.iter().flat_map(|id| id.parse()).take(PAUSED_MAX).collect(),
+        paused_tasks: paused_tasks.iter().flat_map(|id| id.parse()).take(TASKS_MAX).collect(),
+        silent_mounts: silent_mounts.take(TASKS_MAX).collect(),
         shortages: shortages.collect(),
         missing_controllers: missing_controllers.into_iter().take(ITEMS_MAX).map(cut).collect(),
         backups: backups.collect(),

@@ -60,6 +60,68 @@ fn job_and_share_that_hang_can_be_given_up() {
 }
 
 #[test]
+fn container_that_starts_on_a_hung_share_holds_up_no_other_command() {
+    let stage = Stage::new(1, 0);
+    let host = stage.lab.host(1);
+    host.sh(&format!("mkdir {}/share", stage.lab.dir().display())).ok();
+    stage
+        .weft("run -d --init --restart always --name files -v $dir/share:/m $image sleep 1000")
+        .ok();
+    let pid = stage.weft("inspect -f {{.State.Pid}} files").ok();
+    hang_share(&stage, host);
+    host.sh(&format!("kill -9 {pid}")).ok();
+    let weft = format!("timeout {} {}", TIMEOUT.as_secs(), host.weft_argv(&[]).join(" "));
+    weft_tests::eventually("the daemon waits for the share", TIMEOUT, || {
+        host.sh(&format!("cat /proc/{}/task/*/wchan", host.pid())).has("fuse")
+    });
+    host.sh(&format!("{weft} ps -a")).prints(&["files"]);
+    stage.weft("run --rm $image true").ok();
+    host.sh(&format!("{weft} rm -f files")).ok();
+}
+
+#[test]
+fn share_that_hangs_under_a_running_task_is_named() {
+    let stage = Stage::new(1, 0);
+    let host = stage.lab.host(1);
+    host.sh(&format!("mkdir {}/share", stage.lab.dir().display())).ok();
+    stage.weft("service create --init --name files --mount type=bind,src=$dir/share,dst=/m,ro $image sleep 1000").ok();
+    let pid = stage.weft("inspect -f {{.State.Pid}} files.1").ok();
+    // Only the container has this mount, as with a volume of the type nfs.
+    let server = host
+        .sh(&format!(
+            "exec 3<>/dev/fuse
+             nsenter -m -r -t {pid} mount -t fuse -o fd=3,rootmode=40000,user_id=0,group_id=0 share /m || exit
+             sleep 1000 >/dev/null 2>&1 &
+             echo $!"
+        ))
+        .ok();
+    weft_tests::eventually("top names the mount", super::TOLD_WITHIN, || {
+        stage.weft("top").has("at /m in files.1 on n1 does not answer")
+    });
+    host.sh(&format!("kill {server}; nsenter -m -r -t {pid} umount -l /m")).ok();
+    weft_tests::eventually("the problem ends", super::TOLD_WITHIN, || {
+        stage.weft("top").has("are healthy")
+    });
+}
+
+#[test]
+fn drain_gives_up_a_target_with_a_hung_share() {
+    let stage = Stage::new(1, 1);
+    stage.lab.host(1).sh(&format!("mkdir {}/share", stage.lab.dir().display())).ok();
+    stage.weft("node update --availability pause n2").ok();
+    stage.weft("service create --init --name files --mount type=bind,src=$dir/share,dst=/m --mount src=data,dst=/data $image sleep 1000").ok();
+    stage.weft("node update --availability active n2").ok();
+    hang_share(&stage, stage.lab.host(2));
+    let reason = "share on the target: its file system does not answer";
+    stage.weft("node drain --plan n1").refused(1, &[reason]);
+    stage.weft("node update --availability drain n1").ok();
+    weft_tests::eventually("the move fails", TIMEOUT, || {
+        let plan = stage.weft("node drain --plan n1").stderr;
+        plan.contains("the move to n2 has failed").then_some(()).ok_or(plan)
+    });
+}
+
+#[test]
 fn release_passes_over_a_node_with_a_read_only_disk() {
     let stage = Stage::new(1, 1);
     stage.weft("service create --init --name web --replicas 2 --update-parallelism 0 --update-monitor 1s $image sleep 1000").ok();

@@ -38,6 +38,11 @@ impl Embedded {
             && self.kept_running(id).is_ok_and(|kept| kept.applied.is_frozen())
     }
 
+    /// Returns the root directory of a running container with its mounts, as a path of the host.
+    pub fn running_root(&self, id: &ContainerId) -> Option<std::path::PathBuf> {
+        pid::running_pid(&self.layout(id)).map(|pid| format!("/proc/{pid}/root").into())
+    }
+
     /// Lets a paused container act on a signal that ends it.
     pub(super) fn thaw_for(&self, id: &ContainerId, signal: i32) -> Result<(), Error> {
         let Ok(StoredContainer { config, applied, .. }) = self.kept(id) else { return Ok(()) };
