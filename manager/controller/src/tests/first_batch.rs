@@ -130,8 +130,8 @@ fn time_without_a_leader_proves_nothing() {
         let elected = world.now + monitor * 2;
         let goes_on = |heard: Option<Time>, now: Time| {
             let contacts = world.state.nodes().filter_map(|node| Some((node.id, heard?)));
-            let mut leader = Incremental::default();
-            leader.contacts = Some(Arc::new(contacts.collect()));
+            let mut leader =
+                Incremental { contacts: Some(Arc::new(contacts.collect())), ..Default::default() };
             let step = leader.step(&world.state, now, &mut world.ids.clone());
             assert!(step.wake_at.is_some() || !step.commands.is_empty());
             !step.commands.is_empty()
@@ -148,8 +148,7 @@ fn slots_whose_node_reports_first_after_a_power_cut_are_spared() {
     world.now = world.now + Duration::from_secs(2 * MONITOR_SECONDS);
     let task = world.live().remove(3);
     world.report(task.node.unwrap(), &task, TaskState::Failed);
-    let mut leader = Incremental::default();
-    leader.contacts = Some(Arc::default());
+    let mut leader = Incremental { contacts: Some(Arc::default()), ..Default::default() };
     for command in leader.step(&world.state, world.now, &mut world.ids).commands {
         world.apply(command);
     }

@@ -329,8 +329,10 @@ fn new_leader_stops_no_member_before_it_has_heard_of_the_others() {
     world.update(renew);
     let replaces = |heard: &[u8], seconds: u64| {
         let contacts = heard.iter().map(|number| (node_id(*number), world.now));
-        let mut leader = crate::Incremental::default();
-        leader.contacts = Some(Arc::new(contacts.collect()));
+        let mut leader = crate::Incremental {
+            contacts: Some(Arc::new(contacts.collect())),
+            ..Default::default()
+        };
         let now = world.now + Duration::from_secs(seconds);
         let step = leader.step(&world.state, now, &mut world.ids.clone());
         let replaces = step.commands.iter().any(|it| matches!(it, Command::CreateTask { .. }));
