@@ -200,7 +200,10 @@ fn spelled(of: &str, bytes: &[u8]) -> String {
             ),
         }
     };
-    kept.map(attribute).collect()
+    // The order has no meaning, and differs between kernels.
+    let mut kept = Vec::from_iter(kept);
+    kept.sort_by_key(|(kind, _)| *kind);
+    kept.into_iter().map(attribute).collect()
 }
 
 #[cfg(test)]
@@ -212,11 +215,13 @@ mod tests {
         let text = "set macs flags=0 key_type=2625 key_len=24\n\
                     counter foreign\n\
                     chain guard hook{ number=0 priority=-300 } policy=1 type=\"filter\"\n\
-                    rule guard\n  meta key=6 dreg=1\n  lookup in=\"macs\" sreg=1 flags=1\n  \
+                    rule guard\n  meta dreg=1 key=6\n  lookup in=\"macs\" sreg=1 flags=1\n  \
                     immediate dreg=0 data{ verdict{ code=-3 to=\"guard\" } }\n  notrack\n";
         let ruleset = read(text).unwrap();
         assert_eq!(write(&ruleset), text);
         assert_eq!(ruleset.rules["guard"].len(), 1);
+        let reordered = read(&text.replace("dreg=1 key=6", "key=6 dreg=1")).unwrap();
+        assert_eq!(write(&reordered), text);
     }
 
     #[test]

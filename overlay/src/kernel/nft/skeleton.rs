@@ -161,13 +161,14 @@ mod tests {
             }
             let committed = std::fs::read_to_string(&path).unwrap();
             let hint = "WEFT_WRITE_RULES=1 cargo nextest run -p weft-overlay rules_match";
+            let rules = listing::read(&committed).unwrap();
             match committed.starts_with(&header) {
-                true => assert!(committed == new, "{name}.rules is not up to date: {hint}"),
+                true => assert!(
+                    listing::write(&rules) == listing::write(&made),
+                    "{name}.rules is not up to date: {hint}"
+                ),
                 // Other versions of nft write the same rules with other expressions.
-                false => {
-                    let rules = listing::read(&committed).unwrap();
-                    assert_eq!(rules.outline(), made.outline(), "{name}.rules: {hint}");
-                }
+                false => assert_eq!(rules.outline(), made.outline(), "{name}.rules: {hint}"),
             }
         }
     }
