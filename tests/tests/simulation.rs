@@ -9,7 +9,7 @@ const SEEDS: u64 = 50;
 /// Seeds in a soak.
 const SOAK: u64 = 1_000;
 /// Seeds in which a node or a task fails at a rare moment of a replacement.
-const RARE_ROLLOUTS: [u64; 8] = [119, 274, 429, 537, 593, 961, 1318, 1425];
+const RARE_ROLLOUTS: [u64; 9] = [119, 274, 429, 537, 593, 597, 961, 1318, 1425];
 /// Tests that share the seeds.
 const BATCHES: u64 = 5;
 /// Lines of a failed run that are shown.

@@ -1,7 +1,7 @@
 //! Keeps a release from the other slots until the update goes beyond its first batch. A slot that needs
 //! a task meanwhile gets a stand-in with the former spec, which the update replaces in its turn.
 
-use std::collections::BTreeMap;
+use std::{cmp::Ordering, collections::BTreeMap};
 
 use weft_model::{
     Desired, Service, State, Task, Time,
@@ -54,7 +54,12 @@ fn is_open(state: &State, service: &Service) -> bool {
     }
     let first_run = released(state, service).filter_map(|task| task.ran_since).min();
     let is_later = |at: &Time| first_run.is_some_and(|start| *at >= start + config.first_watch());
-    begun.len() >= config.parallelism as usize && !begun.values().any(is_later)
+    match begun.len().cmp(&(config.parallelism as usize)) {
+        Ordering::Less => false,
+        // A slot may have begun late, in place of one that scaling has removed.
+        Ordering::Equal => true,
+        Ordering::Greater => !begun.values().any(is_later),
+    }
 }
 
 fn released<'a>(state: &'a State, service: &'a Service) -> impl Iterator<Item = &'a Task> {
