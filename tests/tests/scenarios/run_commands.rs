@@ -79,6 +79,40 @@ fn container_is_paused_renamed_and_measured() {
 }
 
 #[test]
+fn copy_fails_if_the_files_leave_meanwhile() {
+    let lab = Lab::cluster("cp-ends", 1, 0);
+    script(
+        &lab,
+        r#"
+        fill='for n in $(seq 20); do mkdir -p /d/$n; head -c 1000000 /dev/zero >/d/$n/file; done'
+        # Reads a little of a container, runs a command, and reads the rest.
+        copy_during() {
+            source=$1; shift; weft exec $source sh -c "$fill"
+            { weft cp $source:/d - && echo 0 >code || echo 1 >code; } |
+                { dd bs=512 count=1 iflag=fullblock status=none; "$@" >/dev/null; cat; } >archive
+            return $(cat code)
+        }
+        weft run -d --init --name web $IMAGE sleep 1000
+        copy_during web weft stop web
+        test $(tar -tf archive | grep -c file) = 20
+        weft start web
+        fails 'was removed during the copy' copy_during web weft rm -f web
+        weft service create -q --init --name app --update-monitor 100ms $IMAGE sleep 1000
+        fails 'has ended during the copy' copy_during app.1 weft service update -q --force app
+
+        mkdir tree; head -c 3000000 /dev/zero >tree/file; tar -cf archive tree
+        paste_during_update() {
+            { head -c 2000000 archive
+              until weft exec app.1 test -s /tree/file; do sleep 0.1; done
+              weft service update -q --force app >&2
+              tail -c +2000001 archive; } | weft cp - app.1:/
+        }
+        fails 'has ended during the copy' paste_during_update
+        "#,
+    );
+}
+
+#[test]
 fn files_are_copied_in_every_state() {
     let lab = Lab::alone("cp", 1);
     script(

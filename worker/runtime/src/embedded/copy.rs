@@ -5,7 +5,7 @@ use std::{fs, io, os::fd::AsRawFd, process::Stdio};
 use tokio::process::{Child, Command};
 use tokio::sync::OwnedMutexGuard;
 
-use super::Embedded;
+use super::{Embedded, events};
 use crate::helper::copy::{CopyAction, EXIT_MISSING, Request};
 use crate::{
     ContainerConfig, ContainerId, Error, layout::Layout, make, pid, rootfs::Layer, shared_layer,
@@ -15,8 +15,17 @@ use crate::{
 pub struct Copying {
     /// Helper process, with pipes as its standard input and output.
     pub helper: Child,
+    runtime: Embedded,
+    /// The container, if it ran at the start. Nothing keeps its files then.
+    running: Option<Running>,
     _layer: Option<OwnedMutexGuard<()>>,
     _volumes: Box<dyn Send + Sync>,
+}
+
+struct Running {
+    id: ContainerId,
+    pid: i32,
+    is_task: bool,
 }
 
 impl Copying {
@@ -24,6 +33,9 @@ impl Copying {
     pub async fn finish(self) -> Result<Vec<u8>, Error> {
         let output =
             self.helper.wait_with_output().await.map_err(Error::os("the copy helper failed"))?;
+        if let Some(running) = &self.running {
+            self.runtime.check_files_stayed(running).await?;
+        }
         let reason = String::from_utf8_lossy(&output.stderr).into_owned();
         match output.status.code() {
             Some(0) => Ok(output.stdout),
@@ -49,6 +61,11 @@ impl Embedded {
         let guard = self.inner.layer_locks.lock(config.layer_id()).await;
         let layout = self.layout(&config.id);
         let pid = pid::running_pid(&layout);
+        let running = pid.map(|pid| Running {
+            id: config.id.clone(),
+            pid,
+            is_task: events::is_task(&config),
+        });
         let Layout { run, state } = self
             .blocking(move |inner| {
                 if let Some(reason) = shared_layer::obstacle(&layout)? {
@@ -68,7 +85,33 @@ impl Embedded {
         let request = Request { action, path, pid, borrower, run, state, protected };
         let helper =
             self.spawn_copy(&request).map_err(Error::os("failed to run the copy helper"))?;
-        Ok(Copying { helper, _layer: pid.is_none().then_some(guard), _volumes: Box::new(volumes) })
+        Ok(Copying {
+            helper,
+            runtime: self.clone(),
+            running,
+            _layer: pid.is_none().then_some(guard),
+            _volumes: Box::new(volumes),
+        })
+    }
+
+    /// The helper notices neither that the files are being deleted, nor that a volume has left the node.
+    /// Both may follow the end of a task at once.
+    async fn check_files_stayed(&self, running: &Running) -> Result<(), Error> {
+        let Running { id, pid, is_task } = running;
+        let layout = self.layout(id);
+        if pid::running_pid(&layout) == Some(*pid) {
+            return Ok(());
+        }
+        // Waits for a removal that is under way.
+        let _guard = self.lock_changes(id).await;
+        let event = match is_task {
+            true => "the task has ended",
+            false if layout.config().exists() => return Ok(()),
+            false => "the container was removed",
+        };
+        Err(Error::NotCopied {
+            reason: format!("{event} during the copy, which may be incomplete"),
+        })
     }
 
     fn spawn_copy(&self, request: &Request) -> io::Result<Child> {
