@@ -73,6 +73,23 @@ fn drain_moves_volumes_and_their_image_between_nodes_behind_nat() {
 }
 
 #[test]
+fn restore_fails_if_the_volume_moves_meanwhile() {
+    let lab = Lab::cluster("move-restore", 1, 1);
+    let sh = |script: &str| shell(&lab, 1, script);
+    sh("weft node update --availability pause n2").ok();
+    sh(&format!("{CREATE} --name db --mount src=data,dst=/data $IMAGE sleep 1000")).ok();
+    in_volume(lab.host(1), "head -c 20000000 /dev/urandom >big");
+    sh("weft volume backup data -o saved; weft service scale db=0").ok();
+    sh("weft node update --availability active n2").ok();
+    shows(&lab, "echo $(weft ps -q | wc -l) run", "0 run");
+    // No buffer on the way holds that much, so the node has begun when the volume moves.
+    sh("{ head -c 19000000 saved; weft volume move data n2 >&2; tail -c +19000001 saved; } |
+        weft volume restore data -")
+    .refused(1, &["volume data has left this node"]);
+    sh("weft volume restore data saved").ok();
+}
+
+#[test]
 fn move_that_is_refused_or_cancelled_leaves_the_service_on_the_source() {
     let lab = Lab::new("move-cancel", 2);
     let sh = |script: &str| shell(&lab, 1, script);

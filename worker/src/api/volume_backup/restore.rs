@@ -54,6 +54,8 @@ async fn replace(
     scratch: Arc<Scratch>,
     progress: Progress,
 ) -> Result<v1::RestoreVolumeResponse, Status> {
+    let bound_mark = || volumes::bound(&sources.assigned.borrow().1).remove(&name);
+    let was_bound = bound_mark().is_some();
     let directory = scratch.data();
     let unpack = move || -> Result<_, Error> {
         let reader = Reader::new(decompress(archive).map_err(Error::Stream)?)?;
@@ -72,7 +74,11 @@ async fn replace(
     }
     let _held = sources.embedded()?.hold_starts(&name).await;
     check_unused(sources, &name).await?;
-    let mark = volumes::bound(&sources.assigned.borrow().1).remove(&name);
+    let mark = bound_mark();
+    if was_bound && mark.is_none() {
+        let text = format!("volume {name} has left this node during the restore");
+        return Err(hinted(Code::FailedPrecondition, text, Some("run the command again")));
+    }
     let generation = mark.map_or(0, |mark| mark.generation);
     let kept = on_volumes(sources, move |all| {
         all.replace_files(&name, &scratch, &origin, &labels, generation)
