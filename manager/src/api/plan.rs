@@ -52,6 +52,7 @@ pub(super) fn applied(state: &State, command: Command) -> Result<State, Status> 
 
 /// Refuses an update that leads to `next` if it cannot replace a single task.
 pub(super) fn refuse_if_stuck(next: &State, before: &Service) -> Result<(), Status> {
+    let next = &next.clone().without_grant();
     let after = next.service(before.id).filter(|it| it.spec_version != before.spec_version);
     let mut ids = SeededIds::new(rand::random());
     let stuck = after.and_then(|after| forecast::obstacle(next, after, &mut ids));
