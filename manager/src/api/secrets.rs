@@ -7,6 +7,7 @@ use weft_identity::seal::keyed_digest;
 use weft_manager_controller::{ids::IdSource, secrets::check_template};
 use weft_model::{
     Command, SecretId, Service, State,
+    command::UpdateKind,
     secret::{Secret, SecretData, SecretKind, SecretSpec, SecretUse, SecretVersion},
     stack,
 };
@@ -19,6 +20,7 @@ use super::{
     Answer, Api,
     networks::{cluster, pruned},
     pages, route_certificates,
+    services::replaces_unproved,
 };
 use crate::{resolve, shared::named};
 
@@ -84,12 +86,14 @@ impl SecretService for Api {
             labels.retain(|key, _| !request.label_rm.contains(key));
             labels.extend(request.label_add.clone());
             let expect = (request.version != 0).then_some(request.version);
-            let command =
+            let (command, updates) =
                 update(state, &secret, expect, labels, request.data.as_deref(), |_| true)?;
             route_certificates::check_command(state, &command, self.manager()?.core.clock.now())?;
-            Ok(command)
+            Ok(([vec![command], updates].concat(), secret.id.to_string()))
         };
-        let (id, state) = self.manager()?.decide(named(&request)?, choice).await?;
+        let id = self.manager()?.decide_all(named(&request)?, choice).await?;
+        let id = id.unwrap_or_else(|| request.secret.clone());
+        let state = self.manager()?.view();
         let secret = Some(convert::secret(&state, &*find(&state, request.kind, &id)?));
         Ok(Response::new(v1::UpdateSecretResponse { secret }))
     }
@@ -135,6 +139,8 @@ pub(super) fn create(wire: &v1::SecretSpec, ids: &mut dyn IdSource) -> Result<Co
 
 /// Decides the update of a secret. If `data` is given, it is rolled out to the users that `rolls`
 /// selects. Jobs are left out, because they would run again.
+///
+/// Also returns the updates, to apply afterwards, of the services that must keep their way back.
 pub(super) fn update(
     state: &State,
     secret: &Secret,
@@ -142,14 +148,32 @@ pub(super) fn update(
     labels: BTreeMap<String, String>,
     data: Option<&[u8]>,
     rolls: impl Fn(&Service) -> bool,
-) -> Result<Command, Status> {
+) -> Result<(Command, Vec<Command>), Status> {
     let data = data.map(|bytes| SecretData::from(bytes.to_vec()));
     let spec = SecretSpec { labels, ..secret.spec.clone() };
     check(&spec, data.as_ref())?;
     let users = state.secret_users(secret.id).map(|(service, _)| service);
     let rolled = users.filter(|user| data.is_some() && !user.spec.mode.is_job() && rolls(user));
-    let services = rolled.map(|service| service.id).collect();
-    Ok(Command::UpdateSecret { id: secret.id, expect, labels: spec.labels, data, services })
+    let is_new = data.as_ref().is_some_and(|data| *data != secret.data);
+    let newest = SecretVersion { id: secret.id, number: secret.number + u64::from(is_new) };
+    let mut services = Vec::new();
+    let mut updates = Vec::new();
+    for service in rolled {
+        let next = service.spec.with_secret_version(newest);
+        if next != *service.spec && replaces_unproved(state, service, &next) {
+            updates.push(Command::UpdateService {
+                id: service.id,
+                expect: None,
+                spec: Arc::new(next),
+                vips: service.vips.clone(),
+                kind: UpdateKind::Supersede,
+            });
+        } else {
+            services.push(service.id);
+        }
+    }
+    let labels = spec.labels;
+    Ok((Command::UpdateSecret { id: secret.id, expect, labels, data, services }, updates))
 }
 
 fn check(spec: &SecretSpec, data: Option<&SecretData>) -> Result<(), Status> {

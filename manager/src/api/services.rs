@@ -285,6 +285,11 @@ fn can_amend(state: &State, service: &Service, spec: &ServiceSpec) -> bool {
         && state.supports(ServiceSpec::AMEND_LEVEL)
 }
 
+/// Returns whether a spec replaces one that has not passed, to which no rollback must lead.
+pub(super) fn replaces_unproved(state: &State, service: &Service, spec: &ServiceSpec) -> bool {
+    supersedes(state, service, spec) || interrupts_trial(state, service, spec)
+}
+
 /// Returns whether a spec replaces a release that may still be rolled back automatically. That release has
 /// not passed, so no rollback must lead to it.
 fn interrupts_trial(state: &State, service: &Service, spec: &ServiceSpec) -> bool {

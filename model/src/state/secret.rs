@@ -21,6 +21,17 @@ use crate::{
 /// every snapshot.
 const CLUSTER_BYTES_MAX: usize = 256 * 1024 * 1024;
 
+impl ServiceSpec {
+    /// Returns this spec with another content of a secret or config.
+    #[must_use]
+    pub fn with_secret_version(&self, newest: SecretVersion) -> Self {
+        let mut spec = self.clone();
+        let versions = spec.container.secrets.iter_mut().filter_map(|usage| usage.version.as_mut());
+        versions.filter(|version| version.id == newest.id).for_each(|version| *version = newest);
+        spec
+    }
+}
+
 impl State {
     /// Returns all secrets of a kind, ordered by ID.
     pub fn secrets(&self, kind: SecretKind) -> impl Iterator<Item = &Arc<Secret>> {
@@ -102,9 +113,7 @@ impl State {
 
     fn roll_out_secret(&mut self, id: ServiceId, newest: SecretVersion) -> Result<(), Rejected> {
         let service = self.service(id).ok_or_else(|| not_found("service", id))?.clone();
-        let mut spec = ServiceSpec::clone(&service.spec);
-        let versions = spec.container.secrets.iter_mut().filter_map(|usage| usage.version.as_mut());
-        versions.filter(|version| version.id == newest.id).for_each(|version| *version = newest);
+        let spec = service.spec.with_secret_version(newest);
         if spec != *service.spec {
             self.update_service(id, None, &Arc::new(spec), &service.vips, UpdateKind::Update)?;
         }

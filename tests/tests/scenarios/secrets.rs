@@ -79,6 +79,23 @@ fn secret_is_rolled_out_rolled_back_and_restored_without_reaching_a_disk() {
 }
 
 #[test]
+fn new_content_during_a_bad_release_keeps_the_way_back() {
+    let lab = Lab::cluster("secrets-trial", 1, 0);
+    let sh = |script: &str| shell(&lab, 1, script);
+    for kind in ["secret", "config"] {
+        sh(&format!(
+            "echo one | weft {kind} create key -
+             weft service create -q --name {kind} --{kind} key --init --stop-signal KILL -e RELEASE=good $IMAGE sleep 1000
+             weft service update -d --update-failure-action rollback --update-monitor 1h --env-add RELEASE=bad {kind}
+             echo two | weft {kind} update -d key -"
+        ))
+        .ok();
+        let previous = sh(&format!("weft service inspect -f '{{{{json .PreviousSpec}}}}' {kind}"));
+        previous.prints(&["RELEASE=good"]);
+    }
+}
+
+#[test]
 fn bad_secrets_are_refused_and_unused_ones_pruned() {
     let lab = Lab::cluster("secrets-input", 1, 0);
     let sh = |script: &str| shell(&lab, 1, script);

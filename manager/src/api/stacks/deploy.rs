@@ -250,8 +250,10 @@ impl Draft {
             return Ok(());
         }
         let note = if data.is_some() { "new content" } else { "labels" }.to_owned();
-        let command = secrets::update(&self.state, &present, None, spec.labels, data, rolls)?;
-        self.apply(command, v1::StackChange { note, ..change(Update, kind_of(wire), &wire.name) })
+        let (command, updates) =
+            secrets::update(&self.state, &present, None, spec.labels, data, rolls)?;
+        self.apply(command, v1::StackChange { note, ..change(Update, kind_of(wire), &wire.name) })?;
+        updates.into_iter().try_for_each(|update| self.apply_silently(update).map(drop))
     }
 
     fn services(
