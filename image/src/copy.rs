@@ -31,11 +31,15 @@ pub fn entry_name(path: &str) -> &str {
 pub fn pack(source: &Path, name: &str, owners: Owners, to: impl Write) -> io::Result<()> {
     let mut archive = Builder::new(to);
     let mut pending = vec![(source.to_owned(), Path::new(name).to_owned())];
+    let mut has_skipped = false;
     while let Some((path, name)) = pending.pop() {
         let failed = |error: io::Error| io::Error::new(error.kind(), format!("{path:?}: {error}"));
         let meta = match append(&mut archive, &path, &name, owners) {
             // A running program has removed it.
-            Err(error) if error.kind() == io::ErrorKind::NotFound && path != source => continue,
+            Err(error) if error.kind() == io::ErrorKind::NotFound && path != source => {
+                has_skipped = true;
+                continue;
+            }
             other => other.map_err(failed)?,
         };
         if meta.is_dir() && !belongs_to_kernel(&path) {
@@ -44,6 +48,10 @@ pub fn pack(source: &Path, name: &str, owners: Owners, to: impl Write) -> io::Re
                 pending.push((entry.path(), name.join(entry.file_name())));
             }
         }
+    }
+    // A mount keeps a directory that was deleted, which then has no links.
+    if has_skipped && !fs::metadata(source).is_ok_and(|meta| meta.nlink() > 0) {
+        return Err(io::Error::other(format!("{source:?} was removed during the copy")));
     }
     archive.into_inner()?.flush()
 }

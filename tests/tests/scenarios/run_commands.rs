@@ -86,17 +86,22 @@ fn copy_fails_if_the_files_leave_meanwhile() {
         r#"
         fill='for n in $(seq 20); do mkdir -p /d/$n; head -c 1000000 /dev/zero >/d/$n/file; done'
         # Reads a little of a container, runs a command, and reads the rest.
-        copy_during() {
-            source=$1; shift; weft exec $source sh -c "$fill"
+        read_during() {
+            source=$1; shift
             { weft cp $source:/d - && echo 0 >code || echo 1 >code; } |
                 { dd bs=512 count=1 iflag=fullblock status=none; "$@" >/dev/null; cat; } >archive
             return $(cat code)
         }
+        copy_during() { weft exec $1 sh -c "$fill"; read_during "$@"; }
         weft run -d --init --name web $IMAGE sleep 1000
         copy_during web weft stop web
         test $(tar -tf archive | grep -c file) = 20
         weft start web
         fails 'was removed during the copy' copy_during web weft rm -f web
+        weft run -d --init --name user -v data:/d $IMAGE sleep 1000
+        weft exec user sh -c "$fill"; weft stop user
+        remove_volume() { weft rm user; weft volume rm data; }
+        fails 'was removed during the copy' read_during user remove_volume
         weft service create -q --init --name app --update-monitor 100ms $IMAGE sleep 1000
         fails 'has ended during the copy' copy_during app.1 weft service update -q --force app
 
