@@ -105,6 +105,22 @@ fn share_that_hangs_under_a_running_task_is_named() {
 }
 
 #[test]
+fn backup_stops_no_task_that_could_not_start_again() {
+    let stage = Stage::new(1, 0);
+    let host = stage.lab.host(1);
+    host.sh(&format!("mkdir {}/share", stage.lab.dir().display())).ok();
+    stage.weft("service create --init --name files --mount type=bind,src=$dir/share,dst=/m --mount src=data,dst=/data $image sleep 1000").ok();
+    stage.weft("exec files.1 touch /data/file").ok();
+    let task = stage.weft("service ps -q files").ok();
+    hang_share(&stage, host);
+    stage
+        .weft("volume backup --stop data -o $dir/saved")
+        .refused(1, &["files.1", "not start again"]);
+    stage.weft("volume backup data -o $dir/saved").ok();
+    assert_eq!(stage.weft("service ps -q files").ok(), task);
+}
+
+#[test]
 fn drain_gives_up_a_target_with_a_hung_share() {
     let stage = Stage::new(1, 1);
     stage.lab.host(1).sh(&format!("mkdir {}/share", stage.lab.dir().display())).ok();

@@ -113,6 +113,7 @@ impl Backup {
         };
         let mirror = self.step(COPYING, live).await?;
         if self.mode == BackupMode::Stop {
+            users::check_restarts(&self.sources, &self.volume.name).await?;
             self.await_members().await?;
         }
         self.copy_last_changes(mirror).await

@@ -3,16 +3,20 @@
 use std::{sync::Arc, time::Duration};
 
 use tokio::task::JoinHandle;
-use tonic::Status;
+use tonic::{Code, Status};
 use weft_model::assignments::{Assignments, Item, Key};
+use weft_proto::convert::status::hinted;
 use weft_proto::v1::{self, binding_service_client::BindingServiceClient};
 use weft_worker_runtime::{Access, ContainerId, Found, Mount, Phase, labels};
 
 use crate::api::{Sources, internal, own, refusal};
+use crate::containers::host_paths;
 
 const POLL: Duration = Duration::from_millis(20);
 /// Time for the managers to answer. It covers an election.
 const MANAGERS_WITHIN: Duration = Duration::from_secs(10);
+/// Time for a path of the host to answer.
+const PATH_WITHIN: Duration = Duration::from_secs(10);
 
 pub(super) struct User {
     pub id: ContainerId,
@@ -77,6 +81,24 @@ fn is_member(assignments: &Assignments, user: &User) -> bool {
     let Ok(id) = user.id.as_str().parse() else { return false };
     let Some(Item::Task(task)) = assignments.items.get(&Key::Task(id)) else { return false };
     matches!(assignments.items.get(&Key::Node), Some(Item::Node(node)) if node.databases.contains(&task.service))
+}
+
+/// Refuses if a writer of the volume could not start again, because a path of the host does not answer.
+pub(super) async fn check_restarts(sources: &Sources, volume: &str) -> Result<(), Status> {
+    for user in of(sources, volume).await?.into_iter().filter(|user| user.writes) {
+        // A container that has been removed meanwhile needs no start.
+        let mounts = sources.embedded()?.mounts(&user.id).unwrap_or_default();
+        for path in Vec::from_iter(host_paths::of(&mounts)) {
+            if tokio::time::timeout(PATH_WITHIN, host_paths::answered(path)).await.is_err() {
+                let text = format!(
+                    "{} would not start again: the file system of {path} does not answer",
+                    user.name
+                );
+                return Err(hinted(Code::FailedPrecondition, text, Some("leave out --stop")));
+            }
+        }
+    }
+    Ok(())
 }
 
 pub(super) type Restart = JoinHandle<Result<(), Status>>;
