@@ -2,7 +2,7 @@
 
 use tonic::{Code, Status};
 use weft_manager_controller::{forecast, ids::SeededIds};
-use weft_model::{Command, Proposal, Service, State, spec::ServiceSpec};
+use weft_model::{Command, Proposal, Service, State, object::PendingReason, spec::ServiceSpec};
 use weft_proto::{
     convert::{
         differences,
@@ -52,14 +52,34 @@ pub(super) fn applied(state: &State, command: Command) -> Result<State, Status> 
 
 /// Refuses an update that leads to `next` if it cannot replace a single task.
 pub(super) fn refuse_if_stuck(next: &State, before: &Service) -> Result<(), Status> {
-    let next = &next.clone().without_grant();
-    let after = next.service(before.id).filter(|it| it.spec_version != before.spec_version);
-    let mut ids = SeededIds::new(rand::random());
-    let stuck = after.and_then(|after| forecast::obstacle(next, after, &mut ids));
-    let Some(stuck) = stuck else { return Ok(()) };
+    let Some(stuck) = obstacle(next, before) else { return Ok(()) };
     let message = format!("the update cannot begin: {}", stuck.reason);
     let hint = format!("{}; with --detach, the update waits for that", stuck.hint);
     Err(hinted(Code::FailedPrecondition, message, Some(&hint)))
+}
+
+/// Refuses the rollback of a user that leads to `next` if a service gets the limits of users, and then fits
+/// no node. That user could not undo it.
+pub(super) fn refuse_stuck_limits(state: &State, next: &State) -> Result<(), Status> {
+    if state.grant().is_none() {
+        return Ok(());
+    }
+    for (old, new) in state.changed_services(next).iter().filter_map(|pair| pair.both()) {
+        if new.spec.new_limits(Some(&old.spec)).is_some()
+            && let Some(stuck) = obstacle(next, old)
+        {
+            let message =
+                format!("the rollback of {} cannot begin: {}", old.spec.name, stuck.reason);
+            return Err(hinted(Code::FailedPrecondition, message, Some(&stuck.hint)));
+        }
+    }
+    Ok(())
+}
+
+fn obstacle(next: &State, before: &Service) -> Option<PendingReason> {
+    let next = next.clone().without_grant();
+    let after = next.service(before.id).filter(|it| it.spec_version != before.spec_version)?;
+    forecast::obstacle(&next, after, &mut SeededIds::new(rand::random()))
 }
 
 /// Returns the fields in which two specs differ.

@@ -162,8 +162,10 @@ impl ServiceService for Api {
                 notices.extend(access::keep_restrictions(&mut previous, &service.spec));
             }
             let command = update(state, &service, previous, version, UpdateKind::Rollback)?;
+            let next = plan::applied(state, command.clone())?;
+            plan::refuse_stuck_limits(state, &next)?;
             if keep_restrictions || refuse_if_opens {
-                super::guards::refuse_openings(state, &plan::applied(state, command.clone())?)?;
+                super::guards::refuse_openings(state, &next)?;
             }
             Ok(command)
         };

@@ -74,6 +74,7 @@ impl Draft {
             }
             kept.extend(notices::of_service(&self.state, service));
         }
+        plan::refuse_stuck_limits(&before, &self.state)?;
         if !self.commands.is_empty() || before.stack_releases(stack).last() != Some(release) {
             self.apply_silently(self.record(&before, stack, Some(release.number)))?;
         }

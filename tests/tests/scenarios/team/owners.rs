@@ -136,11 +136,18 @@ fn update_of_a_user_that_fits_no_node_changes_nothing() {
     let (lab, _registry, image) = cluster("no-worker");
     let file = |version: u32| json!({ "services": { "web": { "environment": { "V": version } } } });
     let admin = Deployer::new(&lab, &image, "boss --admin");
+    admin.deploy("shop", file(0)).ok();
     admin.deploy("shop", file(1)).ok();
     let before = admin.cli("service inspect -f '{{json .Spec}}' shop_web").ok();
     let user = Deployer::new(&lab, &image, "ci --deploy shop");
     user.deploy("shop", file(2)).refused(1, &["cannot begin"]);
-    user.cli("service update --env-add V=2 shop_web").refused(1, &["cannot begin"]);
+    for line in [
+        "service update --env-add V=2 shop_web",
+        "service rollback shop_web",
+        "stack rollback shop",
+    ] {
+        user.cli(line).refused(1, &["cannot begin"]);
+    }
     assert_eq!(admin.cli("service inspect -f '{{json .Spec}}' shop_web").ok(), before);
 }
 
