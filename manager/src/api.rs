@@ -43,6 +43,7 @@ mod stacks;
 mod stopped;
 mod task_containers;
 mod tasks;
+mod unproved;
 mod users;
 pub mod votes;
 mod watch;

@@ -20,7 +20,7 @@ use super::{
     Answer, Api,
     networks::{cluster, pruned},
     pages, route_certificates,
-    services::replaces_unproved,
+    unproved::replaces_unproved,
 };
 use crate::{resolve, shared::named};
 

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use tonic::{Code, Request, Response, Status};
 use weft_manager_controller::{
-    default_network, hold,
+    default_network,
     hosts::former,
     ids::{IdSource, SeededIds},
     ingress,
@@ -14,7 +14,7 @@ use weft_model::{
     Command, Service, ServiceId, State, Task, access,
     command::UpdateKind,
     object::{StackRelease, UpdateState},
-    spec::{FailureAction, ServicePort, ServiceSpec},
+    spec::{ServicePort, ServiceSpec},
 };
 use weft_proto::{
     convert::{
@@ -34,6 +34,7 @@ pub(super) use super::service_spec::Source;
 use super::{
     Answer, Api, changes, logs, one_off, pages, plan, route_certificates, service_actions,
     service_spec::parse_spec,
+    unproved::{interrupts_trial, supersedes},
 };
 use crate::{resolve, shared::named};
 
@@ -285,40 +286,6 @@ fn can_amend(state: &State, service: &Service, spec: &ServiceSpec) -> bool {
     spec.makes_same_tasks(&service.spec)
         && service.previous.as_ref().is_some_and(|previous| !previous.makes_same_tasks(spec))
         && state.supports(ServiceSpec::AMEND_LEVEL)
-}
-
-/// Returns whether a spec replaces one that has not passed, to which no rollback must lead.
-pub(super) fn replaces_unproved(state: &State, service: &Service, spec: &ServiceSpec) -> bool {
-    supersedes(state, service, spec) || interrupts_trial(state, service, spec)
-}
-
-/// Returns whether a spec replaces a release that may still be rolled back automatically. That release has
-/// not passed, so no rollback must lead to it.
-fn interrupts_trial(state: &State, service: &Service, spec: &ServiceSpec) -> bool {
-    let is_judged = service.spec.update.failure_action == FailureAction::Rollback
-        || service.spec.max_errors_ppm.is_some();
-    is_judged
-        && service.release_on_trial().is_some()
-        && !spec.makes_same_tasks(&service.spec)
-        && service.previous.as_ref().is_some_and(|previous| !previous.makes_same_tasks(spec))
-        && state.supports(StackRelease::LEVEL)
-}
-
-/// Returns whether a spec replaces one that is held back while tasks of the previous spec serve.
-fn supersedes(state: &State, service: &Service, spec: &ServiceSpec) -> bool {
-    let serves = |previous: &Arc<ServiceSpec>| {
-        !previous.makes_same_tasks(spec)
-            && state
-                .tasks_of(service.id)
-                .any(|task| task.is_live() && state.has_spec(task, previous))
-    };
-    service.update.as_ref().is_some_and(|it| it.state != UpdateState::RollbackPaused)
-        && (hold::is_held(state, service)
-            || state
-                .tasks_of(service.id)
-                .any(|task| task.awaits_members() && task.spec_version != service.spec_version))
-        && service.previous.as_ref().is_some_and(serves)
-        && state.supports(StackRelease::LEVEL)
 }
 
 /// Returns the command that limits an update which has just begun to some slots.
