@@ -75,8 +75,8 @@ impl Node {
         }
     }
 
-    /// Looks through a container, because a network volume is mounted nowhere else. One container
-    /// stands for all that mount the same source.
+    /// Returns the mounts of tasks that do not answer. They are probed through a container, because a
+    /// network volume is mounted nowhere else. One container stands for all that mount the same source.
     fn silent_mounts(&self, tasks: &[&Task]) -> BTreeMap<TaskId, String> {
         let mut probed = BTreeMap::new();
         let mut users = Vec::new();

@@ -307,7 +307,8 @@ impl Member<'_> {
         (has_returned && until > now).then_some(Absence::Until(until, "has only just started"))
     }
 
-    /// The stored state of a node is what the former leader knew. Its host may have failed since.
+    /// Returns an absence until the member's node has reported to this leader. The stored state is the
+    /// former leader's, and the host may have failed since.
     fn unheard(&self, contacts: &Contacts, now: Time) -> Option<Absence> {
         let nodes = self.tasks.iter().filter(|task| task.is_ready()).filter_map(|task| task.node);
         let first = nodes.filter_map(|node| contacts.get(&node).copied()).min();

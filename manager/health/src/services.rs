@@ -98,7 +98,7 @@ impl Services {
     }
 }
 
-/// A global service that no node suits wants no task, and so misses none.
+/// Returns the problem of a global service that no node suits. It wants no task, and so misses none.
 fn without_node(state: &State, service: &Service) -> Option<Problem> {
     if service.spec.mode != Mode::Global || service.stopped {
         return None;
@@ -151,7 +151,7 @@ fn paused(state: &State, service: &Service) -> Option<Problem> {
     })
 }
 
-/// The task still counts as running, but each of its processes that uses the path hangs.
+/// Returns the problem of a mount that does not answer. Its task still counts as running.
 fn silent_mount(state: &State, service: &Service) -> Option<Problem> {
     state.tasks_of(service.id).filter(|task| task.is_live()).find_map(|task| {
         let node = &state.node(task.node?)?.description;

@@ -1,4 +1,4 @@
-//! Tells the changes that arrive before a release has passed. They keep the target of its rollback.
+//! Detects changes that arrive before a release has passed. They keep the target of its rollback.
 
 use std::sync::Arc;
 

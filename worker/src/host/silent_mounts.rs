@@ -12,9 +12,9 @@ use nix::{errno::Errno, sys::statvfs::statvfs};
 
 use crate::mutex::lock;
 
-/// A busy file server may need some seconds.
+/// Time for a file system to answer. A busy file server may need some seconds.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// What a mount returns in place of hanging when its server is gone.
+/// Errors of a mount whose server is gone, if it does not hang.
 const GONE: [Errno; 5] =
     [Errno::EIO, Errno::ENOTCONN, Errno::EHOSTDOWN, Errno::ESTALE, Errno::ETIMEDOUT];
 

@@ -94,8 +94,8 @@ impl Embedded {
         })
     }
 
-    /// The helper notices neither that the files are being deleted, nor that a volume has left the node.
-    /// Both may follow the end of a task at once.
+    /// Fails if the container was removed, or is a task that has ended. Its files may then be deleted, and
+    /// its volumes moved, and the helper notices neither.
     async fn check_files_stayed(&self, running: &Running) -> Result<(), Error> {
         let Running { id, pid, is_task } = running;
         let layout = self.layout(id);
