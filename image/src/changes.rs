@@ -12,6 +12,7 @@ use std::fs::{self, File, Metadata};
 use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::{ffi::OsStringExt, fs::MetadataExt};
+use std::path::PathBuf;
 
 use nix::fcntl::OFlag;
 
@@ -44,6 +45,8 @@ pub struct Trees {
     pub image: Option<File>,
     /// Mount points that the runtime has created. They are changes only if something in them is.
     pub mount_points: Vec<&'static str>,
+    /// A path that vanishes before a removal of the container deletes its first file.
+    pub home: PathBuf,
 }
 
 impl Trees {
@@ -51,7 +54,16 @@ impl Trees {
     pub fn changes(&self) -> io::Result<Vec<Change>> {
         let mut changes = Vec::new();
         self.compare(b"", self.image.as_ref(), 0, &mut changes)?;
+        self.check_present()?;
         Ok(changes)
+    }
+
+    /// Tells a removal of the container from a program that deletes some of its files.
+    fn check_present(&self) -> io::Result<()> {
+        match self.home.try_exists()? {
+            true => Ok(()),
+            false => Err(io::Error::other("the container was removed meanwhile")),
+        }
     }
 
     /// Compares the entries of a directory. `image` is `None` if the image has no such directory.
@@ -119,4 +131,40 @@ fn metadata(root: &File, path: &[u8]) -> io::Result<Option<Metadata>> {
 fn list(root: &File, dir: &[u8]) -> io::Result<BTreeSet<Vec<u8>>> {
     let Some(dir) = locate(root, dir)? else { return Ok(BTreeSet::new()) };
     fs::read_dir(handle(&dir))?.map(|entry| Ok(entry?.file_name().into_vec())).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+
+    use super::*;
+
+    /// Deletes a path when the archive begins.
+    struct Deleting(Option<PathBuf>);
+
+    impl Write for Deleting {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            self.0.take().map(fs::remove_dir_all).transpose()?;
+            Ok(bytes.len())
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn files_may_vanish_but_not_their_container() {
+        let dir = tempfile::tempdir().unwrap();
+        let home = dir.path().join("home");
+        for name in ["a", "b", "c"] {
+            fs::create_dir_all(home.join(name)).unwrap();
+        }
+        let container = File::open(&home).unwrap();
+        let trees = Trees { container, image: None, mount_points: Vec::new(), home: home.clone() };
+        trees.pack(Deleting(Some(home.join("b")))).unwrap();
+        let error = trees.pack(Deleting(Some(home))).unwrap_err();
+        assert_eq!(error.to_string(), "the container was removed meanwhile");
+        assert!(trees.changes().is_err());
+    }
 }

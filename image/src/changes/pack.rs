@@ -25,6 +25,8 @@ impl Trees {
                 archive.whiteout(&change.path)?;
             } else if let Some(file) = locate(&self.container, &change.path)? {
                 archive.add(OsStr::from_bytes(&change.path), &file)?;
+            } else {
+                self.check_present()?;
             }
         }
         archive.builder.into_inner()?.flush()

@@ -41,6 +41,7 @@ impl Embedded {
                 container: container.map_err(Error::os("cannot open the container's files"))?,
                 image: Some(image.map_err(Error::os("cannot open the image's files"))?),
                 mount_points: [&DIRS[..], &FILES, &[MARKER, MTAB]].concat(),
+                home: layout.state,
             })
         })
         .await
