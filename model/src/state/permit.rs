@@ -34,12 +34,21 @@ fn require(holds: bool, what: &str, flag: &str) -> Verdict {
     if holds { Ok(()) } else { Err(refusal(what, flag)) }
 }
 
-fn volumes(spec: &ServiceSpec) -> impl Iterator<Item = &String> {
+fn volumes(spec: &ServiceSpec) -> impl Iterator<Item = String> {
     spec.container
         .mounts
         .iter()
         .filter_map(|it| if let Mount::Volume { name, .. } = it { Some(name) } else { None })
         .filter(|it| !it.is_empty())
+        .map(|name| with_service_name(name, spec))
+}
+
+/// Expands the start of a name such as `{{.Service.Name}}-{{.Task.Slot}}`, which decides its stack.
+fn with_service_name(volume: &str, spec: &ServiceSpec) -> String {
+    let rest = volume.strip_prefix("{{").and_then(|template| {
+        template.trim_start().strip_prefix(".Service.Name")?.trim_start().strip_prefix("}}")
+    });
+    rest.map_or_else(|| volume.to_owned(), |rest| format!("{}{rest}", spec.name))
 }
 
 struct Judge<'a> {
@@ -374,6 +383,7 @@ impl<'a> Judge<'a> {
                 continue;
             }
             let flag = &format!("--use volume/{name}");
+            let name = &with_service_name(name, spec);
             match state.reported_owner(name) {
                 Some(owner) if owner == stack && name.starts_with(&format!("{stack}_")) => {}
                 Some(owner) if !owner.is_empty() || !labels.contains_key(GRANTED) => {
@@ -389,7 +399,7 @@ impl<'a> Judge<'a> {
                 )?,
             }
             let mut users =
-                state.services().filter(|other| volumes(&other.spec).any(|theirs| theirs == name));
+                state.services().filter(|other| volumes(&other.spec).any(|theirs| theirs == *name));
             require(
                 users.all(|other| self.service(other.id).is_ok()),
                 &format!(

@@ -132,6 +132,22 @@ fn user_releases_a_project_in_which_an_administrator_has_mounted_a_path() {
 }
 
 #[test]
+fn volumes_of_users_may_be_named_after_their_services() {
+    let (lab, _registry, image) = cluster("named-after");
+    let file = |template: &str| {
+        let mut file = with_volume(&["db"], "data");
+        file["volumes"]["data"]["name"] = json!(template);
+        file
+    };
+    let by_slot = "{{.Service.Name}}-{{.Task.Slot}}";
+    Deployer::new(&lab, &image, "boss --admin").deploy("shop_db_eu", file(by_slot)).ok();
+    let user = Deployer::new(&lab, &image, "ci --deploy shop --managers");
+    user.deploy("shop", file("{{.Service.Name}}_eu_db-1")).refused(1, &["may not use volume"]);
+    user.deploy("shop", file(by_slot)).ok();
+    lab.host(1).cli("volume ls -q").prints(&["shop_db-1"]);
+}
+
+#[test]
 fn update_of_a_user_that_fits_no_node_changes_nothing() {
     let (lab, _registry, image) = cluster("no-worker");
     let file = |version: u32| json!({ "services": { "web": { "environment": { "V": version } } } });
