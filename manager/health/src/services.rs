@@ -121,10 +121,21 @@ fn without_node(state: &State, service: &Service) -> Option<Problem> {
 fn missing_primary(state: &State, service: &Service) -> Option<Problem> {
     service.spec.primary_check.as_ref()?;
     let serving = state.tasks_of(service.id).find(|task| convert::seen::serves(state, task))?;
-    let has_primary =
-        state.primary(service).is_some_and(|task| convert::seen::down_node(state, task).is_none());
+    let primary = state.primary(service);
+    let lost = primary.and_then(|task| Some((task, convert::seen::down_node(state, task)?)));
+    let has_primary = primary.is_some() && lost.is_none();
     let error = state.tasks_of(service.id).find_map(|task| task.primary_check_error());
-    let reason = error.or((!has_primary).then_some("no task passes the primary check"))?;
+    let reason = match (error, lost) {
+        (Some(error), _) => error.to_owned(),
+        // The container may still serve, as when its manager is locked.
+        (None, Some((task, node))) => format!(
+            "the primary {} is on {}, which does not answer; no other task passes the primary check",
+            task.name(),
+            node.description.hostname
+        ),
+        (None, None) if has_primary => return None,
+        (None, None) => "no task passes the primary check".to_owned(),
+    };
     let subject = Subject::new("service", &service.spec.name).of(service.id);
     let text = format!("{subject}: {reason}");
     let severity = if has_primary { Severity::Warning } else { Severity::Critical };

@@ -83,6 +83,18 @@ fn backup_stops_no_member_while_the_managers_are_away() {
 }
 
 #[test]
+fn primary_on_a_silent_node_is_named() {
+    let lab = database("silent-primary", 1, &["--primary-cmd", "test -e /data/leads"]);
+    let sh = |script: &str| shell(&lab, 1, script);
+    sh("weft exec db.2 touch /data/leads").ok();
+    eventually("db.2 leads", TIMEOUT, || sh("weft service ps db").has("(primary)"));
+    lab.host(2).kill9();
+    eventually("top names its node", TIMEOUT, || {
+        sh("weft top").has("the primary db.2 is on n2, which does not answer")
+    });
+}
+
+#[test]
 fn alias_and_port_follow_the_primary_and_end_the_connections_to_the_former_one() {
     let flags =
         ["-p", "8080:80", "--primary-alias", "writer", "--primary-cmd", "test -e /data/leads"];
