@@ -66,6 +66,8 @@ enum Verdict {
     UntoldFault,
     UntoldLoss,
     NeedlessMove,
+    /// An update that fits no node was stored.
+    StuckUpdate,
     /// A command has stopped too many members of a database.
     LostQuorum,
     /// A daemon, the command line or the lab has panicked.

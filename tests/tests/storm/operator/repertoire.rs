@@ -137,6 +137,11 @@ const TEAM: Lines = &[
          ci weft exec blog_app cat /d/notes; weft stack rm blog_admin",
     ),
     (2, "weft cluster ca --rotate $wait"),
+    (
+        1,
+        "settle; ci weft stack deploy -c blog.yml blog; \
+         {ci |}weft service update --constraint-add node.hostname==nowhere blog_app",
+    ),
 ];
 
 const SERVICES: Lines = &[

@@ -18,6 +18,7 @@ use super::{
 /// Time after which the operator stops waiting for a command, as for a task that no node can take.
 const COMMAND_SECONDS: u32 = 25;
 const UNLOCK_KEY: &str = "WFTKEY-";
+const NOWHERE: &str = "node.hostname==nowhere";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Typist {
@@ -140,6 +141,7 @@ impl World {
             self.intent.hears(outcome, &self.stack);
             self.guards.hears(outcome, &self.stack);
             self.judge_credentials(typed.host, typed.typist, outcome)?;
+            self.judge_refusal(typed.host, outcome)?;
         }
         for (typed, outcome) in ended.iter().filter(|(_, outcome)| outcome.has_succeeded()) {
             let line = &outcome.line;
@@ -179,6 +181,19 @@ impl World {
             let emptied = Vec::from_iter(before.iter().copied().filter(|n| !now.contains(n)));
             self.witness.excuse(volume, Excuse::of(outcome, volume, typed.host, &emptied));
         }
+    }
+
+    /// Fails if a service has taken a constraint that no node meets, whoever has asked for it.
+    fn judge_refusal(&self, host: usize, outcome: &Outcome) -> Judged {
+        let ["service", "update", "--constraint-add", NOWHERE, service] = outcome.words()[..]
+        else {
+            return Ok(());
+        };
+        let spec = self.ask(host, &format!("service inspect {service}")).stdout;
+        if outcome.is_calm && spec.contains(NOWHERE) {
+            return Err(Verdict::StuckUpdate.because(format!("`weft {}` is stored", outcome.line)));
+        }
+        Ok(())
     }
 
     /// Returns what a command that waits for its work has not done.
