@@ -206,6 +206,16 @@ impl State {
         Credential::new(kind, &user.name, expires, validity, now)
     }
 
+    /// Returns the credentials for the API that were issued during the rotation in progress.
+    pub fn credentials_of_next_root(&self, now: Time) -> Vec<Credential> {
+        let is_rotating = self.cluster().is_some_and(|cluster| cluster.root_rotation.is_some());
+        let mut issued = self.credentials(now);
+        issued.retain(|credential| {
+            is_rotating && credential.validity == Validity::Valid && credential.kind != Kind::Device
+        });
+        issued
+    }
+
     /// Returns the credentials whose holders lose the API when the rotation of the root completes.
     pub fn ending_credentials(&self, now: Time) -> Vec<Credential> {
         let mut ending = self.credentials(now);

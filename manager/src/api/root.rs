@@ -1,15 +1,21 @@
 //! Rotation of the root certificate.
 
-use tonic::Status;
+use tonic::{Code, Status};
 use tracing::info;
 use weft_identity::root_id;
 use weft_manager_controller::ids::IdSource;
 use weft_model::{
     Command, Node, State,
+    credential::Kind,
     spec::{Field, Invalid},
 };
 use weft_proto::{
-    convert::{node::state as node_state, status::invalid, team, value::span},
+    convert::{
+        node::state as node_state,
+        status::{hinted, invalid},
+        team,
+        value::span,
+    },
     v1::{RootRotation, RootRotationNode, RotateRootRequest, RotateRootResponse},
 };
 
@@ -29,15 +35,48 @@ pub async fn rotate(
     let expiry =
         span(Field::CertExpiry, request.cert_expiry.as_ref()).map_err(|error| invalid(&error))?;
     let choice = |state: &State, _: &mut dyn IdSource| {
-        let now = system_time(manager.core.clock.now());
-        let mut rotation =
-            next_root(&*cluster(state)?, given, now).map_err(|error| refused(&error))?;
+        let now = manager.core.clock.now();
+        let cluster = cluster(state)?;
+        let renewed = state.credentials_of_next_root(now);
+        let mut rotation = match cluster.root_rotation.as_deref() {
+            // Another root would end at once what has been renewed.
+            Some(open) if request.keep_clients && !renewed.is_empty() => {
+                check_same_root(open, given)?;
+                info!(root = open.id, "the rotation in progress continues");
+                if open.keep_clients && expiry.is_none() {
+                    return Ok((Vec::new(), Vec::new()));
+                }
+                open.clone()
+            }
+            _ => next_root(&cluster, given, system_time(now)).map_err(|error| refused(&error))?,
+        };
         rotation.keep_clients = request.keep_clients;
-        Ok(Command::RotateRoot { rotation: Box::new(rotation), certificate_expiry: expiry })
+        info!(root = rotation.id, "root certificate rotation started");
+        let ended = if request.keep_clients { Vec::new() } else { renewed };
+        let rotation = Box::new(rotation);
+        Ok((vec![Command::RotateRoot { rotation, certificate_expiry: expiry }], ended))
     };
-    let (root, state) = manager.decide(named(&request)?, choice).await?;
-    info!(root, "root certificate rotation started");
-    Ok(RotateRootResponse { root_rotation: progress(&state) })
+    let ended = manager.decide_all(named(&request)?, choice).await?.unwrap_or_default();
+    let mut root_rotation = progress(&*manager.current().await?);
+    if let Some(rotation) = &mut root_rotation {
+        // The state lists client certificates as ending, but the others as gone.
+        let of_users = ended.iter().filter(|credential| credential.kind != Kind::Certificate);
+        rotation.ending.extend(of_users.map(team::credential));
+    }
+    Ok(RotateRootResponse { root_rotation })
+}
+
+fn check_same_root(
+    open: &weft_model::root::RootRotation,
+    given: Option<ExternalRoot<'_>>,
+) -> Result<(), Status> {
+    if given.is_none_or(|root| root_id(root.certificate).is_ok_and(|id| id == open.id)) {
+        return Ok(());
+    }
+    let message = "a rotation to another root is in progress, and clients already depend on it";
+    let hint = "finish it first: weft cluster ca --rotate --keep-clients; without --keep-clients, \
+                those clients are refused at once";
+    Err(hinted(Code::FailedPrecondition, message, Some(hint)))
 }
 
 fn given(request: &RotateRootRequest) -> Result<Option<ExternalRoot<'_>>, Invalid> {

@@ -72,7 +72,10 @@ fn a_planned_rotation_waits_for_every_holder() {
     eventually("the person's command renews the login", TIMEOUT, || {
         run_as(&lab, "person", "weft user ls --format {{.Validity}}").is("valid")
     });
-    assert!(has_access(&lab, "program") && admin("cluster ca").ok() == root);
+    // The command was interrupted, and is typed again.
+    admin("cluster ca --rotate --keep-clients --detach").ok();
+    assert_eq!(HOLDERS.map(|holder| has_access(&lab, holder)), [true; 3]);
+    assert_eq!(admin("cluster ca").ok(), root);
 
     // An old key now gets a certificate of the next root, which must end with that key.
     run_as(&lab, "thief", "weft context join old $(cat ../program/key); weft service ls").ok();
@@ -82,4 +85,14 @@ fn a_planned_rotation_waits_for_every_holder() {
     });
     assert_eq!(HOLDERS.map(|holder| has_access(&lab, holder)), [true; 3]);
     assert!(!has_access(&lab, "thief"));
+}
+
+#[test]
+fn a_rotation_that_replaces_another_names_the_keys_of_that() {
+    let lab = lab_with_holders("replaced-rotation");
+    let admin = |line: &str| lab.host(1).cli(line);
+    admin("cluster ca --rotate --keep-clients --detach").ok();
+    issue(&lab, "program", "renew");
+    admin("cluster ca --rotate").warns(&["the key of program ends"]);
+    assert!(!has_access(&lab, "program"));
 }
