@@ -81,6 +81,12 @@ pub(super) async fn force_new_cluster(
                     "list the managers with weft node ls; remove a lost one with weft node demote";
                 return refuse("a majority of managers is reachable, nothing to recover", hint);
             }
+            // The leader sends nothing to a manager that was demoted or removed while it was away.
+            if let Some(alive) = led_manager(&manager.view(), member.node, &joined.identity).await {
+                let hint = "list the managers there with weft node ls; if this node was removed: \
+                            weft cluster leave --force";
+                return refuse(&format!("the cluster is running: {alive}"), hint);
+            }
         }
         node.set_manager(None);
         manager.shutdown().await;
@@ -220,6 +226,15 @@ async fn refuse_if_alive(
     own: NodeId,
     identity: &LiveIdentity,
 ) -> Result<(), Status> {
+    let Some(alive) = led_manager(state, own, identity).await else { return Ok(()) };
+    let message = format!("the cluster of this backup is running: {alive}");
+    let hint = "to rehearse a rebuild, use hosts that cannot reach its nodes; \
+                to replace it, first stop the daemons of its managers";
+    Err(hinted(Code::FailedPrecondition, message, Some(hint)))
+}
+
+/// Describes one of the managers in `state` that reaches a leader.
+async fn led_manager(state: &State, own: NodeId, identity: &LiveIdentity) -> Option<String> {
     let ask = async |manager: &Arc<weft_model::Node>| {
         let channel = weft_identity::channel(identity, &manager.description.address.into());
         let request = GetNodeRequest { node: own.to_string() };
@@ -230,14 +245,8 @@ async fn refuse_if_alive(
         is_led.then(|| manager.description.clone())
     };
     let answers = join_all(Vec::from_iter(state.manager_nodes().map(ask))).await;
-    let Some(alive) = answers.into_iter().flatten().next() else { return Ok(()) };
-    let message = format!(
-        "the cluster of this backup is running: its manager {} answers at {}",
-        alive.hostname, alive.address
-    );
-    let hint = "to rehearse a rebuild, use hosts that cannot reach its nodes; \
-                to replace it, first stop the daemons of its managers";
-    Err(hinted(Code::FailedPrecondition, message, Some(hint)))
+    let alive = answers.into_iter().flatten().next()?;
+    Some(format!("its manager {} answers at {}", alive.hostname, alive.address))
 }
 
 /// Names what has access according to a backup, which lacks the revocations that came after it.

@@ -318,6 +318,7 @@ fn cluster_facts(node: &Weak<Node>) -> ClusterFacts {
     let lost = node.worker().session_status().borrow().lost;
     ClusterFacts {
         revoked,
+        removed: node.worker().session_status().borrow().removed,
         adrift: lost.is_some_and(|since| since.elapsed() >= ADRIFT),
         stopping: node.is_stopping(),
         locked: node.is_locked(),

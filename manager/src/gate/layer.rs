@@ -64,6 +64,8 @@ pub struct ClusterFacts {
     pub locked: bool,
     /// Whether the node has had no session for longer than an election or a restart takes.
     pub adrift: bool,
+    /// Whether the managers have told this node that it was removed.
+    pub removed: bool,
 }
 
 pub type ClusterFactsSource = Arc<dyn Fn() -> ClusterFacts + Send + Sync>;
@@ -241,6 +243,8 @@ impl AuthorizationLayer {
                     }
                     Ok(Leader::Other(leader)) => (Some(leader), false),
                     Err(status) if forwarder.is_some() => return Err(answer(status)),
+                    // Its own store still lists it, and would blame the others.
+                    Err(_) if (self.cluster_facts)().removed => return Err(answer(was_removed())),
                     Err(status) => match intermediary(&manager.core) {
                         Some(peer) => (Some(peer), true),
                         None => return Err(answer(status)),
@@ -486,6 +490,12 @@ impl AuthorizationLayer {
             None => status,
         }
     }
+}
+
+fn was_removed() -> Status {
+    let hint =
+        "this node was removed: ask a manager of the cluster, or run weft cluster leave --force";
+    status::needs_manager(Code::FailedPrecondition, Some(hint))
 }
 
 /// Wraps the request if it is a stream that must end when the caller loses its permission.
