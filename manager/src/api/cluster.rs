@@ -334,9 +334,17 @@ pub async fn revoke_client(
         let serials = revoked_by(state, &request.certificate)?;
         Ok(Command::RevokeClient { serials })
     };
-    let (serials, _) = manager.decide(name, choice).await?;
+    let (serials, state) = manager.decide(name, choice).await?;
     let serials = serials.split(SERIALS_BETWEEN).map(str::to_owned).collect();
-    Ok(RevokeClientCertificateResponse { serials })
+    let away = state.nodes().filter(|node| !node.left && !node.in_touch());
+    let warnings = away.map(|node| {
+        let name = &node.description.hostname;
+        format!(
+            "{name} does not answer, and gives the certificate access to its own containers and \
+             volumes until it has reached the leader"
+        )
+    });
+    Ok(RevokeClientCertificateResponse { serials, warnings: warnings.collect() })
 }
 
 /// Returns the serial numbers of the valid certificates that `text` names.

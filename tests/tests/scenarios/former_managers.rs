@@ -41,3 +41,20 @@ fn former_manager_has_no_access_to_a_worker() {
     eventually("a manager has access", TIMEOUT, || lab.host(1).weft(&exec).text());
     assert_ne!(removed.weft(&exec).code, 0);
 }
+
+#[test]
+fn manager_that_was_removed_while_it_was_off_founds_no_second_cluster() {
+    let lab = Lab::cluster_with_real_timers("removed-founder", 3, 0);
+    let removed = lab.host(3);
+    weft(&lab, &format!("cluster client-cert ci --dir {}", lab.dir().display())).ok();
+    removed.kill9();
+    eventually("the manager is down", TIMEOUT, || weft(&lab, "node ls").has("Down"));
+    weft(&lab, "cluster client-cert --revoke ci").warns(&["n3 does not answer"]);
+    weft(&lab, "node rm --force n3").ok();
+    removed.start();
+    removed.cli("cluster init --force-new-cluster").refused(1, &["the cluster is running"]);
+    eventually("it blames no other manager", TIMEOUT, || {
+        let said = removed.cli("node ls").stderr;
+        said.contains("this node was removed").then_some(()).ok_or(said)
+    });
+}

@@ -333,7 +333,7 @@ serve!(ClusterService, fake, {
         request: RevokeClientCertificateRequest,
     ) -> RevokeClientCertificateResponse {
         let serials = vec![request.certificate];
-        RevokeClientCertificateResponse { serials }
+        RevokeClientCertificateResponse { serials, warnings: Vec::new() }
     }
 });
 
