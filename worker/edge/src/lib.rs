@@ -30,6 +30,7 @@ mod preamble;
 mod probe;
 mod process;
 mod proxy;
+mod reach;
 mod refusal;
 mod shared;
 mod sockets;

@@ -88,6 +88,9 @@ impl Proxy {
         let path = request.uri().path();
         (path == HEALTH_PATH || path == "/" && is_default_check()).then(|| match table.draining {
             true => text(StatusCode::SERVICE_UNAVAILABLE, "draining\n".to_owned()),
+            false if self.shared.reach.is_cut_off(&table) => {
+                text(StatusCode::SERVICE_UNAVAILABLE, "no task can be reached\n".to_owned())
+            }
             false => text(StatusCode::OK, "ok\n".to_owned()),
         })
     }
@@ -101,7 +104,7 @@ impl Proxy {
         let is_last = self.shared.ending.initialized()
             || result.as_ref().is_err_and(|refusal| refusal.ends_connection());
         let mut response = result.unwrap_or_else(refusal);
-        match (trail.finish(Some(response.status())), response.body_mut()) {
+        match (trail.finish(Some(counted_status(&response))), response.body_mut()) {
             (Some(entry), Answer::Relayed { body, download, .. }) if !body.is_end_stream() => {
                 let has_length = body.size_hint().exact().is_some();
                 *download =
@@ -240,6 +243,16 @@ impl Proxy {
     }
 }
 
+/// gRPC answers 200 also for a call that fails. Faults of the server count as in `google.rpc.Code`.
+fn counted_status(response: &Response<Answer>) -> StatusCode {
+    match response.headers().get("grpc-status").map(HeaderValue::as_bytes) {
+        Some(b"2" | b"13" | b"15") => StatusCode::INTERNAL_SERVER_ERROR,
+        Some(b"14") => StatusCode::SERVICE_UNAVAILABLE,
+        Some(b"4") => StatusCode::GATEWAY_TIMEOUT,
+        _ => response.status(),
+    }
+}
+
 fn refusal(why: Refusal) -> Response<Answer> {
     let mut response = text(why.status(), format!("{why}\n"));
     if why == Refusal::Password {
@@ -254,4 +267,17 @@ fn text(status: StatusCode, text: String) -> Response<Answer> {
     *response.status_mut() = status;
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
     response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_faults_of_a_grpc_server_count_as_errors() {
+        for (code, expected) in [("0", 200), ("5", 200), ("13", 500), ("14", 503)] {
+            let response = Response::builder().header("grpc-status", code).body(Answer::Own(None));
+            assert_eq!(counted_status(&response.unwrap()), expected, "{code}");
+        }
+    }
 }

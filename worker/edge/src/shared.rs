@@ -5,13 +5,16 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use tokio::sync::SetOnce;
 
-use crate::{admission::Admission, journal::Journal, options::Limits, table::Table, upstream};
+use crate::{
+    admission::Admission, journal::Journal, options::Limits, reach::Reach, table::Table, upstream,
+};
 
 pub struct Shared {
     pub table: ArcSwap<Table>,
     pub admission: Arc<Admission>,
     pub limits: Limits,
     pub journal: Journal,
+    pub reach: Reach,
     pub https_port: u16,
     /// Set when the process accepts no more connections.
     pub ending: SetOnce<()>,
@@ -22,6 +25,7 @@ impl Shared {
         Self {
             table: ArcSwap::default(),
             journal: Journal::default(),
+            reach: Reach::default(),
             admission: Arc::new(Admission::new(limits.connections)),
             limits,
             https_port,

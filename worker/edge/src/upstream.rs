@@ -25,7 +25,7 @@ use crate::{
 /// the timeouts of common servers: Gunicorn has 2 seconds, Node.js and Apache have 5.
 pub const KEEP_IDLE: Duration = Duration::from_secs(1);
 /// Allows for one lost SYN.
-const CONNECT_WITHIN: Duration = Duration::from_millis(2500);
+pub const CONNECT_WITHIN: Duration = Duration::from_millis(2500);
 const AVOID_FOR: Duration = Duration::from_secs(2);
 /// Calls on one connection of HTTP/2. RFC 9113 recommends that servers allow at least this many.
 const STREAMS: usize = 100;

@@ -57,6 +57,22 @@ fn behind_a_tcp_balancer_a_visitor_cannot_choose_its_address() {
 }
 
 #[test]
+fn node_that_reaches_no_task_fails_the_health_check() {
+    let lab = Lab::cluster("edge-reach", 1, 1);
+    let _ca = prepare(&lab, NINETY_DAYS);
+    web(&lab, "web", "--constraint node.hostname==n1");
+    // A wrong port is wrong at all nodes, and no reason to prefer one.
+    weft(&lab, &format!("route create -d --no-tls {SHOP} web:81")).ok();
+    gets(&lab, 1, "10.99.0.2", &format!("http://{SHOP}"), "502");
+    let health = "http://any.test/.well-known/weft/health";
+    let rule = "type filter hook input priority 0; udp dport 4789 drop;";
+    lab.host(2).sh(&format!("nft 'table inet own {{ chain in {{ {rule} }}; }}'")).ok();
+    gets(&lab, 1, "10.99.0.2", health, "no task can be reached\n503");
+    lab.host(2).sh("nft delete table inet own").ok();
+    gets(&lab, 1, "10.99.0.2", health, "200");
+}
+
+#[test]
 fn behind_a_proxy_that_ends_tls_a_route_is_ready_and_has_a_password() {
     let lab = Lab::cluster("http-balancer", 1, 1);
     let ca = prepare(&lab, NINETY_DAYS);
