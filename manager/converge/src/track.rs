@@ -44,7 +44,7 @@ pub struct Target {
     /// Start time of the previous update, to ignore its status.
     old_update: Option<(i64, i32)>,
     is_unchanged: bool,
-    /// Whether the write has created the service.
+    /// Whether the write has created the service, and it takes over no route.
     pub(super) is_new: bool,
     /// Whether the write only adds replicas, so that it stops no task.
     only_adds: bool,
@@ -96,7 +96,11 @@ impl Target {
     /// For a service of a deployment, which fails if another write replaces it.
     #[must_use]
     pub fn expecting(self, wait: &v1::WaitDeploymentRequest) -> Self {
-        Self { expected: wait.spec_versions.get(self.id()).copied(), ..self }
+        Self {
+            expected: wait.spec_versions.get(self.id()).copied(),
+            is_new: self.is_new && wait.live_sites.iter().all(|id| id != self.id()),
+            ..self
+        }
     }
 
     pub fn is_unchanged(&self) -> bool {

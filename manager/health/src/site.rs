@@ -10,7 +10,7 @@ use std::{
 };
 
 use episode::Episode;
-use weft_model::{TaskId, Time};
+use weft_model::{ServiceId, TaskId, Time};
 
 use crate::{
     Severity,
@@ -24,7 +24,7 @@ const QUIET_REQUESTS: usize = 10;
 const QUIET_WINDOW: Duration = Duration::from_secs(15 * 60);
 /// Number of failures in a row from which one page is broken, however small its share.
 const PAGE_FAILURES_MIN: usize = 5;
-/// Time for all edges to learn of another port.
+/// Time for all edges to learn of another target.
 const REROUTING: Duration = Duration::from_secs(2);
 /// Number of failures, and their share of the observations, from which a route fails.
 const FAILURES_MIN: usize = 3;
@@ -42,8 +42,9 @@ pub struct Site {
     episode: Option<Episode>,
     /// The newest spec version that has served a page.
     served_by: Option<u64>,
-    port: Option<u16>,
-    /// The time of a change of the port, until a page is served there.
+    /// The service and its port.
+    target: Option<(ServiceId, u16)>,
+    /// The time of a change of the target, until a page is served there.
     rerouted: Option<Time>,
     /// Whether a visitor has given up since the last probe.
     has_lost_visitor: bool,
@@ -72,8 +73,8 @@ impl Site {
         site
     }
 
-    pub fn observe_port(&mut self, port: u16, now: Time) {
-        if self.port.replace(port).is_some_and(|before| before != port) {
+    pub fn observe_target(&mut self, target: (ServiceId, u16), now: Time) {
+        if self.target.replace(target).is_some_and(|before| before != target) {
             self.rerouted = Some(now);
         }
     }
@@ -121,9 +122,12 @@ impl Site {
         if request.is_answered() {
             self.experience.learn(request);
             if request.status < 400 {
+                if self.rerouted.take_if(|at| request.time.since(*at) > REROUTING).is_some() {
+                    // Another service counts its versions anew.
+                    self.served_by = None;
+                }
                 self.served_by = self.served_by.max(request.spec_version.or(Some(0)));
                 self.has_served_since_probe = true;
-                self.rerouted.take_if(|at| request.time.since(*at) > REROUTING);
             }
         }
     }

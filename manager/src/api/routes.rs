@@ -37,9 +37,11 @@ impl RouteService for Api {
         let choice = |state: &State, _: &mut dyn IdSource| {
             let (commands, now) = (creation(state, &request, &spec)?, manager.core.clock.now());
             commands.iter().try_for_each(|it| certificates::check_command(state, it, now))?;
-            Ok((commands, (certificates::terms(state), firewalls(state))))
+            let heir = resolve::service(state, &request.service)?;
+            let gap = handover_gap(state, &heir, &spec.name);
+            Ok((commands, (certificates::terms(state), firewalls(state), gap)))
         };
-        let (terms, firewalls) =
+        let (terms, firewalls, gap) =
             manager.decide_all(named(&request)?, choice).await?.unwrap_or_default();
         manager.warn(route::widened(&spec.allow));
         let state = manager.view();
@@ -47,6 +49,7 @@ impl RouteService for Api {
         let mut service = services::changed(&manager, &state, &owner.id.to_string())?;
         service.notices.extend(terms.filter(|_| route.tls == RouteTls::Acme));
         service.notices.extend(firewalls);
+        service.notices.extend(gap);
         let route = View::of(&state, manager.core.clock.now()).to_wire(owner, route);
         Ok(Response::new(v1::CreateRouteResponse { route: Some(route), service: Some(service) }))
     }
@@ -180,6 +183,22 @@ fn update(
         ..Default::default()
     };
     services::requested_update(state, service, &request, services::Source::Command)
+}
+
+/// Returns the notice for a route that leaves running tasks for a service that cannot serve it yet.
+pub(super) fn handover_gap(before: &State, heir: &Service, route: &str) -> Option<String> {
+    let serves = |service: &Service| {
+        service.spec.needs_ingress() && before.tasks_of(service.id).any(|task| task.is_ready())
+    };
+    let (owner, route) = before.route(route).ok()?;
+    let has_gap = serves(owner) && !before.service(heir.id).is_some_and(|heir| serves(heir));
+    has_gap.then(|| {
+        format!(
+            "route {route} is down until a new task of {} is ready; a service that has another route \
+             takes over without a gap",
+            heir.spec.name
+        )
+    })
 }
 
 /// Returns the notice for a cluster's first route about firewalls that Weft does not open. The leader's

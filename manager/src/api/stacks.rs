@@ -73,6 +73,7 @@ impl StackService for Api {
             since: answer.is_some().then(|| weft_proto::convert::value::timestamp(began)),
             restricted: manager.restrictions(),
             spec_versions: wait::spec_versions(&manager, &request),
+            live_sites: wait::live_sites(&manager.view(), &request),
         });
         let (state, mut changes) = answer.unwrap_or_default();
         let deployed = request.services.iter().filter_map(|spec| state.service_named(&spec.name));

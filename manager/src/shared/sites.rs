@@ -36,8 +36,9 @@ impl Core {
     pub(crate) async fn read_requests(&self) {
         let Ok(mut reader) = self.health.reader.try_lock() else { return };
         let state = self.store.view();
-        let routes =
-            BTreeMap::from_iter(served(&state).map(|(_, route)| (route.to_string(), route.port)));
+        let routes = BTreeMap::from_iter(
+            served(&state).map(|(service, route)| (route.to_string(), (service.id, route.port))),
+        );
         let mut sample =
             if routes.is_empty() { Default::default() } else { reader.read(self, &[]).await };
         let now = self.clock.now();
@@ -49,11 +50,11 @@ impl Core {
             .map(|node| (node.id, memory.silent_edges.get(&node.id).copied().unwrap_or(now)))
             .collect();
         memory.sites.retain(|name, _| routes.contains_key(name));
-        for (name, port) in routes {
+        for (name, target) in routes {
             let requests = sample.requests.remove(&name).unwrap_or_default();
             let site = memory.sites.entry(name).or_default();
             site.observe(requests, now);
-            site.observe_port(port, now);
+            site.observe_target(target, now);
         }
     }
 

@@ -87,6 +87,7 @@ impl State {
                 name: host.to_owned(),
                 certificate: self
                     .served_certificate(host, tls)
+                    .or_else(|| self.certificate_before_order(host, tls))
                     .filter(|_| first.is_none())
                     .cloned(),
                 certificate_of: first.map(str::to_owned),
@@ -94,6 +95,17 @@ impl State {
             };
             items.insert(Key::Host(label_hash(cluster.id, host)), Item::Host(item));
         }
+    }
+
+    /// Returns the secret's certificate that a host had before its last change, while it waits for its
+    /// first one by ACME.
+    fn certificate_before_order(&self, host: &str, tls: &RouteTls) -> Option<&SecretData> {
+        if *tls != RouteTls::Acme {
+            return None;
+        }
+        let previous = self.publishing_services().filter_map(|service| service.previous.as_ref());
+        let mut routes = previous.flat_map(|spec| &spec.routes).filter(|route| route.host == host);
+        routes.find_map(|route| self.served_certificate(host, &route.tls))
     }
 
     fn routes_item(&self, service: &Service, own: &Node) -> RoutesItem {

@@ -3,6 +3,7 @@
 mod balancers;
 mod certificates;
 mod grpc;
+mod handover;
 mod load;
 mod nodes;
 

@@ -64,6 +64,7 @@ impl Draft {
         {
             self.adopt_hosts(project)?;
         }
+        let unpruned = self.state.clone();
         // A renamed service needs the ports of its predecessor.
         self.remove(&request.prune, |object| object.kind == "service" && obsolete(object))?;
         for wire in ordered_networks(request) {
@@ -109,6 +110,9 @@ impl Draft {
                 change.notices.extend(convert::port::passed_firewalls(&self.state, ports));
                 change.notices.extend(terms.take_if(|_| route_certificates::are_ordered(service)));
                 change.notices.extend(firewalls.take_if(|_| !service.spec.routes.is_empty()));
+                change.notices.extend((service.spec.routes.iter()).filter_map(|route| {
+                    routes::handover_gap(&unpruned, service, &route.to_string())
+                }));
             }
         }
         // Otherwise a client that meant to remove a setting would only print "No changes".

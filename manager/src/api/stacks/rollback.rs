@@ -10,8 +10,11 @@ use weft_manager_controller::{
     volumes::{notices, writers},
 };
 use weft_model::{
-    Command, Service, ServiceId, State, access, command::UpdateKind, object::StackRelease,
-    secret::SecretKind, spec::ServiceSpec,
+    Command, Service, ServiceId, State, access,
+    command::UpdateKind,
+    object::StackRelease,
+    secret::SecretKind,
+    spec::{PublishMode, ServicePort, ServiceSpec},
 };
 use weft_proto::{
     convert::status::{hinted, refused},
@@ -41,7 +44,7 @@ impl Draft {
         let is_later = |name: &str| release.services.iter().all(|spec| spec.name != name);
         let mut kept = Vec::new();
         for later in before.stack_services(stack).filter(|service| is_later(&service.spec.name)) {
-            kept.extend(self.take_routes_back(later, &specs)?);
+            kept.extend(self.take_back(later, &specs)?);
         }
         for spec in specs.iter_mut().map(Arc::make_mut) {
             kept.extend(self.state.leave_moved_routes(spec, &is_later));
@@ -95,16 +98,33 @@ impl Draft {
         })
     }
 
-    /// Takes the routes of a release from a later service that does not serve them, as after a rename in a
-    /// bad release. Returns a notice for each.
-    fn take_routes_back(
+    /// Takes the routes and published ports of a release from a later service that does not serve, as after
+    /// a rename in a bad release. Returns a notice for each.
+    fn take_back(
         &mut self,
         later: &Service,
         released: &[Arc<ServiceSpec>],
     ) -> Result<Vec<String>, Status> {
         let is_ready = self.state.tasks_of(later.id).any(|task| task.is_ready());
+        let name = &later.spec.name;
+        let is_released = |port: &ServicePort| {
+            let mut earlier = released.iter().flat_map(|spec| &spec.ports);
+            port.mode == PublishMode::Ingress
+                && earlier.any(|other| {
+                    (other.published, other.protocol) == (port.published, port.protocol)
+                })
+        };
         if is_ready && !self.broken.contains(&later.id) {
-            return Ok(Vec::new());
+            let Some(port) = later.spec.ports.iter().find(|port| is_released(port)) else {
+                return Ok(Vec::new());
+            };
+            let message =
+                format!("{name} is not in that release, and serves its port {}", port.published);
+            return Err(hinted(
+                Code::FailedPrecondition,
+                message,
+                Some(&format!("weft service rm {name}")),
+            ));
         }
         let mut spec = ServiceSpec::clone(&later.spec);
         let mut notices = Vec::new();
@@ -112,12 +132,14 @@ impl Draft {
             let mut earlier = released.iter().flat_map(|spec| &spec.routes);
             let returns =
                 earlier.any(|other| (&other.host, &other.path) == (&route.host, &route.path));
-            let name = &later.spec.name;
             notices.extend(
                 returns.then(|| format!("route {route} leaves {name}, which does not serve it")),
             );
             !returns
         });
+        for port in spec.ports.extract_if(.., |port| is_released(port)) {
+            notices.push(format!("port {} leaves {name}, which does not serve", port.published));
+        }
         if !notices.is_empty() {
             let vips =
                 self.state.choose_vips(&spec, &later.vips).map_err(|error| refused(&error))?;

@@ -1,6 +1,9 @@
 //! `StackService.Wait`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use futures::{
     StreamExt as _,
@@ -12,7 +15,7 @@ use weft_manager_converge::{
     Changes, Followed, Line, ORDERED_WITHIN, Source, Target, Tracker, View, Wait, enforcement,
     follow, outage, readiness,
 };
-use weft_model::{Service, Time, stack};
+use weft_model::{Service, State, Time, stack};
 use weft_proto::{
     convert::value,
     v1::{
@@ -63,6 +66,19 @@ pub(super) fn spec_versions(
             (service.id.to_string(), version)
         })
         .collect()
+}
+
+/// Returns the IDs of the deployed services that have a route of their stack's release before.
+pub(super) fn live_sites(state: &State, request: &v1::DeployStackRequest) -> Vec<String> {
+    let is_live = |service: &&Arc<Service>| {
+        let releases = state.stack_releases(stack::name(&service.spec.labels).unwrap_or_default());
+        let earlier =
+            releases.iter().rev().nth(1).into_iter().flat_map(|release| &release.services);
+        let routes = BTreeSet::from_iter(service.spec.routes.iter().map(ToString::to_string));
+        earlier.flat_map(|spec| &spec.routes).any(|route| routes.contains(&route.to_string()))
+    };
+    let services = request.services.iter().filter_map(|spec| state.service_named(&spec.name));
+    services.filter(is_live).map(|service| service.id.to_string()).collect()
 }
 
 pub(super) async fn begin(
