@@ -135,10 +135,17 @@ impl AuditLog {
             .flat_map(|it| it.rsplit(|byte| *byte == b'\n'))
             .filter_map(|it| serde_json::from_slice::<Line>(it).ok());
         let (since, mut oldest) = (wanted.since.as_ref().map(value::time), None);
-        let selected = lines.inspect(|it| oldest = Some(it.time)).filter(|it| {
-            cluster.starts_with(&it.cluster)
-                && Some(it.time) >= since
-                && (it.refused || !wanted.refused)
+        let mut removed_nodes = Vec::new();
+        let covered = lines
+            .inspect(|it| oldest = Some(it.time))
+            .filter(|line| cluster.starts_with(&line.cluster) && Some(line.time) >= since)
+            .inspect(|line| {
+                if line.deed.action == "node rm" && !line.refused {
+                    removed_nodes.push(line.deed.object.clone());
+                }
+            });
+        let selected = covered.filter(|it| {
+            (it.refused || !wanted.refused)
                 && (wanted.stacks.is_empty() || wanted.stacks.contains(&it.deed.stack))
                 && (wanted.user.is_empty()
                     || [&*it.user, it.user.split('@').next().unwrap_or_default()]
@@ -174,6 +181,10 @@ impl AuditLog {
             (lost > 0).then(|| format!("could not write {lost} records")),
             is_cut.then(|| "may have dropped older records".to_owned()),
         ];
-        v1::AuditResponse { records, notices: notices.into_iter().flatten().collect() }
+        v1::AuditResponse {
+            records,
+            notices: notices.into_iter().flatten().collect(),
+            removed_nodes,
+        }
     }
 }

@@ -51,7 +51,9 @@ impl AuditService for AuditApi {
         }
         // All managers have a change, and one that has replayed its log has it twice.
         let mut changes = BTreeSet::new();
+        let mut removed = BTreeSet::new();
         for (node, answer) in answers.given {
+            removed.extend(answer.removed_nodes);
             let node = &node.description.hostname;
             all.notices.extend(answer.notices.iter().map(|it| format!("node {node} {it}")));
             for mut it in answer.records.into_iter().rev() {
@@ -72,6 +74,13 @@ impl AuditService for AuditApi {
                 }
             }
         }
+        if !removed.is_empty() {
+            all.notices.push(format!(
+                "the calls at {} are missing: removed from the cluster",
+                short_list(&removed)
+            ));
+        }
+        all.removed_nodes.extend(removed);
         all.records.sort_by_key(|it| (it.time.as_ref().map(time), it.revision));
         all.records.drain(..all.records.len().saturating_sub(request.tail as usize));
         Ok(Response::new(all))
