@@ -135,7 +135,7 @@ pub async fn join(node: &Arc<Node>, request: JoinRequest) -> Result<JoinResponse
         let hints: Vec<_> = hint_of(&status).into_iter().chain([rest]).collect();
         return Err(with_hint(status, &hints.join("; ")));
     }
-    let mut warnings = Vec::new();
+    let mut warnings = issued.warnings;
     if role == Role::Manager
         && tokio::time::timeout(VOTE_DEADLINE, wait_for_vote(node)).await.is_err()
     {

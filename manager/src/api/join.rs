@@ -189,6 +189,7 @@ async fn admit_node(
     // The retry of a join that was written returns the same node, even if the token was for one
     // use.
     let earlier = state.recorded(&name).cloned().map(weft_model::Outcome::into_result);
+    let mut warnings = Vec::new();
     let (id, state) = match earlier {
         Some(Ok(applied)) => (applied.id, state),
         Some(Err(_)) | None => {
@@ -196,10 +197,14 @@ async fn admit_node(
             // Check the key first: a request that cannot be signed must not add a node.
             proven_key(&request.csr)
                 .map_err(|error| cluster::not_signed(&IssueError::Csr(error)))?;
-            let node = new_node(manager, &state, role, &request)?;
+            let mut node = new_node(manager, &state, role, &request)?;
             let aside = other_machines_at(&state, &node.description);
             if !aside.is_empty() {
                 manager.core.write(aside).await?;
+            }
+            let present = manager.view();
+            for former in present.predecessors(&node.description) {
+                warnings.extend(inherit(&mut node.spec, &former.spec));
             }
             let secret = token.secret;
             let add = |_: &State, ids: &mut dyn weft_manager_controller::ids::IdSource| {
@@ -221,6 +226,24 @@ async fn admit_node(
         role: role(node.spec.role).into(),
         number: node.number,
         managers: manager_peers(&state),
+        warnings,
+    })
+}
+
+/// Keeps the restriction of the entry that a node replaces. Returns a warning about its other labels, which
+/// would give tasks and their secrets to anyone with a join token.
+fn inherit(spec: &mut NodeSpec, former: &NodeSpec) -> Option<String> {
+    let mut lost = Vec::new();
+    for (key, value) in &former.labels {
+        if key == Node::EDGE_LABEL && value.eq_ignore_ascii_case("false") {
+            spec.labels.insert(key.clone(), value.clone());
+        } else {
+            lost.push(weft_model::spec::escape(&format!("{key}={value}"), 200));
+        }
+    }
+    (!lost.is_empty()).then(|| {
+        let hint = "add them again on a manager: weft node update --label-add KEY=VALUE NODE";
+        format!("this node has lost the labels {}; {hint}", lost.join(", "))
     })
 }
 

@@ -254,17 +254,19 @@ impl State {
         self.removed.insert_mut(id, Arc::new(removed));
     }
 
-    /// Deletes the old entries of a machine that joins again after it left or was reinstalled.
+    /// Returns the old entries of a machine that joins again after it left or was reinstalled.
     /// The leader has moved other machines away from the address before.
-    fn delete_predecessors(&mut self, new: &NodeDescription) {
-        let departed: Vec<_> = self
-            .nodes_at(new)
+    pub fn predecessors(&self, new: &NodeDescription) -> Vec<&Arc<Node>> {
+        self.nodes_at(new)
             .into_iter()
             .filter(|node| node.state == NodeState::Down && node.spec.role == Role::Worker)
             .filter(|node| node.description.data_path == new.data_path)
             .filter(|node| node.description.address == new.address)
-            .map(|node| node.id)
-            .collect();
+            .collect()
+    }
+
+    fn delete_predecessors(&mut self, new: &NodeDescription) {
+        let departed = Vec::from_iter(self.predecessors(new).iter().map(|node| node.id));
         let removed: Vec<_> = self
             .removed_nodes()
             .filter(|node| node.data_path == new.data_path && node.address == new.address)

@@ -183,3 +183,20 @@ fn forced_removal_releases_the_addresses_of_an_unreachable_node() {
     lab.heal();
     eventually("the container has ended", PATIENCE, || lab.host(3).cli("ps -q").is(""));
 }
+
+#[test]
+fn node_that_joins_again_stays_no_edge_and_is_told_of_its_labels() {
+    let lab = Lab::cluster("lost-labels", 1, 1);
+    let (manager, worker) = (lab.host(1), lab.host(2));
+    manager.cli("node update --label-add weft.edge=false --label-add disk=ssd n2").ok();
+    worker.cli("cluster leave").ok();
+    let join = format!("cluster join --token {} 10.99.0.1:2377", lab.token("worker"));
+    worker.cli(&join).warns(&[r#"has lost the labels "disk=ssd";"#]);
+    let labels = manager.weft(&["node", "inspect", "-f", "{{json .Spec.Labels}}", "n2"]).ok();
+    assert_eq!(labels, r#"{"weft.edge":"false"}"#);
+
+    assert_eq!(manager.cli("audit").stderr, "");
+    worker.cli("cluster leave").ok();
+    manager.cli("node rm --force n2").ok();
+    manager.cli("audit --user nobody").warns(&["the calls at n2 are missing"]);
+}
