@@ -336,7 +336,7 @@ pub async fn revoke_client(
     };
     let (serials, state) = manager.decide(name, choice).await?;
     let serials = serials.split(SERIALS_BETWEEN).map(str::to_owned).collect();
-    let away = state.nodes().filter(|node| !node.left && !node.in_touch());
+    let away = state.manager_nodes().filter(|node| !node.in_touch());
     let warnings = away.map(|node| {
         let name = &node.description.hostname;
         format!(

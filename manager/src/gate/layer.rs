@@ -4,6 +4,7 @@ use std::{
     collections::BTreeSet,
     sync::Arc,
     task::{Context, Poll},
+    time::Duration,
 };
 
 use futures::{
@@ -11,7 +12,7 @@ use futures::{
     future::{BoxFuture, select},
 };
 use http::{HeaderMap, Request, Response};
-use tokio::sync::watch;
+use tokio::{sync::watch, time::Instant};
 use tonic::{Code, Status, body::Body};
 use tower::{Layer, Service};
 use weft_identity::{ConnectionInfo, LiveIdentity};
@@ -68,6 +69,9 @@ pub struct ClusterFacts {
     pub removed: bool,
 }
 
+/// Time after its start in which a node gets its first assignments, if the cluster has a leader.
+const FIRST_SESSION: Duration = Duration::from_secs(10);
+
 pub type ClusterFactsSource = Arc<dyn Fn() -> ClusterFacts + Send + Sync>;
 
 /// Callback that returns the identity with which a worker connects to managers.
@@ -81,12 +85,20 @@ pub struct AuthorizationLayer {
     identity: Option<Identities>,
     managers: Option<watch::Receiver<KnownManagers>>,
     audit: Option<Arc<AuditLog>>,
+    started: Instant,
 }
 
 impl AuthorizationLayer {
     /// Creates a layer that looks up the manager in `slot` for each call.
     pub fn new(slot: ManagerSlot, cluster_facts: ClusterFactsSource) -> Self {
-        Self { slot, cluster_facts, identity: None, managers: None, audit: None }
+        Self {
+            slot,
+            cluster_facts,
+            identity: None,
+            managers: None,
+            audit: None,
+            started: Instant::now(),
+        }
     }
 
     #[must_use]
@@ -220,6 +232,7 @@ impl AuthorizationLayer {
         let subject = if is_read { person::subject(&mut request).await } else { String::new() };
         *call = recorded.map(|(log, user)| Call { log, user, rule, subject: subject.clone() });
         let demotion = self.check_manager(rule, &sender, manager).await.map_err(answer)?;
+        self.check_revocation(rule, &sender).await.map_err(answer)?;
         if let Some(manager) = manager {
             unlisted::record(manager, &sender.origin.credential).await;
         }
@@ -318,6 +331,28 @@ impl AuthorizationLayer {
         request.extensions_mut().insert(sender.origin);
         request.extensions_mut().insert(caller);
         Ok(Authorized { request, ending, actor })
+    }
+
+    /// Refuses a client certificate that was revoked while this node was off. Without a leader it passes
+    /// after a while, because its holder may need this node to repair the cluster.
+    async fn check_revocation(&self, rule: &Rule, sender: &Sender) -> Result<(), Status> {
+        let Credential::Certificate {
+            holder: Holder::Client | Holder::Reader, name, serial, ..
+        } = &sender.origin.credential
+        else {
+            return Ok(());
+        };
+        let is_judged_here = sender.forwarder.is_none() && rule.place != CallTarget::Leader;
+        let Some(mut known) = self.managers.clone().filter(|_| is_judged_here) else {
+            return Ok(());
+        };
+        let confirmed = known.wait_for(|managers| managers.confirmed);
+        let _ = tokio::time::timeout_at(self.started + FIRST_SESSION, confirmed).await;
+        // The assignments may be newer than the state of this node's manager.
+        match (self.cluster_facts)().revoked.contains(serial) {
+            true => Err(Denied::Revoked { name: name.clone(), serial: serial.clone() }.into()),
+            false => Ok(()),
+        }
     }
 
     /// Checks that a manager that calls this node still is one, and returns the signal for the end

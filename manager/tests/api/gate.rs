@@ -441,6 +441,32 @@ async fn a_worker_obeys_only_the_managers_in_its_assignments() {
 }
 
 #[tokio::test]
+async fn a_node_that_starts_waits_for_the_revocations() {
+    let members = Members::new().await;
+    let cluster = Some(members.node.cluster.to_string());
+    let known = tokio::sync::watch::Sender::new(KnownManagers::default());
+    let assigned = known.subscribe();
+    let facts = move || ClusterFacts {
+        cluster: cluster.clone(),
+        revoked: assigned.borrow().confirmed.then(|| REVOKED.to_owned()).into_iter().collect(),
+        ..ClusterFacts::default()
+    };
+    tokio::time::pause();
+    let gate = AuthorizationLayer::new(Arc::default(), Arc::new(facts)).obeying(known.subscribe());
+    let revoked = Peer { serial: REVOKED.into(), ..members.certificate(Client, "alice") };
+    let call = || send(&gate, get("/weft.v1.ClusterService/Info"), 'C', Some(revoked.clone()));
+    let session = async {
+        tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+        known.send_modify(|known| known.confirmed = true);
+    };
+    let (answer, ()) = tokio::join!(call(), session);
+    assert_eq!(sent(&answer.unwrap_err()).reason, "CERTIFICATE_REVOKED");
+
+    known.send_modify(|known| known.confirmed = false);
+    call().await.expect("without a leader, the node goes by what it knows");
+}
+
+#[tokio::test]
 async fn a_manager_that_is_behind_takes_the_log_from_one_in_its_assignments() {
     let members = Members::new().await;
     for (ids, confirmed, is_taken) in [
