@@ -265,6 +265,10 @@ async fn client_cert(client: &Client, args: &ClientCertArgs, context: &mut Conte
     }
     // clap guarantees a name here: only `--ls` and `--revoke` work without one.
     let name = args.name.clone().unwrap_or_default();
+    if name.eq_ignore_ascii_case("ca") {
+        let why = "the file of the root certificate is also called ca.crt";
+        return Err(CliError::usage("cluster client-cert", why).or_hint("choose another name"));
+    }
     let failed = |error| CliError::refused("cluster client-cert", error);
     let key = NodeKey::generate().map_err(failed)?;
     let request = v1::ClientCertificateRequest {

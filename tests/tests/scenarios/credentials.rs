@@ -29,6 +29,7 @@ fn pasted_credentials_work_or_are_refused_without_being_printed() {
     let lab = Lab::started("pasted", 2);
     lab.found(1, 0);
     issue(&lab, "good");
+    weft(&lab, "cluster client-cert ca").refused(2, &["ca.crt"]);
     let key = fs::read_to_string(lab.dir().join("good/ci.key")).expect("the key was written");
     let with_key = |text: String| {
         fs::write(lab.dir().join("pasted.key"), text).expect("the file can be written");
