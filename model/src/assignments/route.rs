@@ -114,7 +114,8 @@ impl State {
             task.is_live() && task.spec_version != service.spec_version && task.routes != ports
         });
         // The ingress network is the last one of a task.
-        let earlier = earlier.filter_map(|it| Some((*it.attachments.last()?, it.routes.clone())));
+        let earlier = earlier
+            .filter_map(|it| Some((*it.attachments.last()?, with_new_routes(&it.routes, &ports))));
         let protected = service.spec.routes.iter().filter(|route| !route.basic_auth.is_empty());
         let passwords = protected.filter_map(|route| {
             let secret = self.route_secret(&route.basic_auth)?;
@@ -138,5 +139,35 @@ impl State {
                 .map(|it| it.spec.trusted_proxies.clone())
                 .unwrap_or_default(),
         }
+    }
+}
+
+/// Adds the routes that are newer than a task to its `own` ports. Such a route gets the former port of
+/// one that now has the same.
+fn with_new_routes(
+    own: &BTreeMap<String, u16>,
+    present: &BTreeMap<String, u16>,
+) -> Arc<BTreeMap<String, u16>> {
+    let mut ports = own.clone();
+    for (name, port) in present.iter().filter(|(name, _)| !own.contains_key(*name)) {
+        let mut alike = own.iter().filter(|(other, _)| present.get(*other) == Some(port));
+        ports.extend(alike.next().map(|(_, former)| (name.clone(), *former)));
+    }
+    Arc::new(ports)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ports(all: &[(&str, u16)]) -> BTreeMap<String, u16> {
+        all.iter().map(|(name, port)| (name.to_string(), *port)).collect()
+    }
+
+    #[test]
+    fn new_route_follows_the_former_port_of_its_sibling() {
+        let present = ports(&[("shop", 81), ("shop/upload", 81), ("metrics", 9000)]);
+        let own = with_new_routes(&ports(&[("shop", 80)]), &present);
+        assert_eq!(*own, ports(&[("shop", 80), ("shop/upload", 80)]));
     }
 }
