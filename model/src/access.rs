@@ -4,6 +4,7 @@
 mod routes;
 mod rules;
 
+pub(crate) use self::routes::has_route_above;
 pub use self::{routes::keep as keep_route_restrictions, rules::unmatched_rules};
 pub use crate::spec::guard::{Guard, wider};
 use crate::{

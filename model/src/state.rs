@@ -38,6 +38,7 @@ mod predefined;
 mod rebalance;
 mod root;
 mod route;
+mod route_rollback;
 mod rules;
 mod runs;
 mod secret;

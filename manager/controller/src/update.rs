@@ -6,7 +6,7 @@ use weft_model::{
     Command, Service, State, Task, Time, access,
     command::UpdateKind,
     object::{UpdateState, UpdateStatus},
-    spec::FailureAction,
+    spec::{FailureAction, RouteTls, ServiceSpec},
 };
 
 use crate::{
@@ -141,14 +141,11 @@ fn roll_back(draft: &mut Draft, service: &Service, cause: &str) -> bool {
         service.release_on_trial().is_some() && !previous.makes_same_tasks(&service.spec)
     });
     let before = draft.state().clone();
-    if let Some(mut spec) = former
+    if let Some(mut spec) = former.map(|spec| with_present_routes(&before, service, spec))
         && crate::volumes::writers::claim_again(draft.state(), Arc::make_mut(&mut spec)).is_ok()
         && let Ok(vips) = draft.state().choose_vips(&spec, &service.vips)
     {
         crate::hosts::former::carry_over(&before, service, Arc::make_mut(&mut spec));
-        // A rule may be why the release has failed, but a visitor who is kept out is not.
-        access::keep_route_restrictions(Arc::make_mut(&mut spec), &service.spec);
-        before.leave_moved_routes(Arc::make_mut(&mut spec), &|_| true);
         let (expect, kind) = (Some(service.meta.version), UpdateKind::Rollback);
         draft.decide(Command::UpdateService { id: service.id, expect, spec, vips, kind });
     }
@@ -157,17 +154,42 @@ fn roll_back(draft: &mut Draft, service: &Service, cause: &str) -> bool {
     let Some((status, next)) = next.and_then(|it| Some((it.update.clone()?, it.clone()))) else {
         return false;
     };
-    let opened = String::from_iter(
-        access::openings(&before, draft.state())
-            .iter()
-            .map(|opening| format!("; {}", opening.notice())),
-    );
+    let mut notices = Vec::new();
+    for route in &service.spec.routes {
+        if let Some((command, notice)) = before.return_route(service, route, draft.state()) {
+            draft.decide(command);
+            notices.push(notice);
+        }
+    }
+    notices.extend(access::openings(&before, draft.state()).iter().map(access::Opening::notice));
+    let notices = String::from_iter(notices.iter().map(|notice| format!("; {notice}")));
     set_status(
         draft,
         &next,
-        UpdateStatus { message: format!("{ROLLING_BACK}: {cause}{opened}"), ..status },
+        UpdateStatus { message: format!("{ROLLING_BACK}: {cause}{notices}"), ..status },
     );
     true
+}
+
+/// A rule may be why a release has failed, but neither a visitor who is kept out nor a certificate is.
+/// The earlier certificate may have expired since.
+fn with_present_routes(
+    state: &State,
+    service: &Service,
+    earlier: Arc<ServiceSpec>,
+) -> Arc<ServiceSpec> {
+    let mut spec = Arc::unwrap_or_clone(earlier);
+    access::keep_route_restrictions(&mut spec, &service.spec);
+    state.keep_guarded_routes(service, &mut spec);
+    state.leave_moved_routes(&mut spec, &|_| true);
+    for route in spec.routes.iter_mut().filter(|route| route.tls != RouteTls::Off) {
+        if let Ok((_, present)) = state.route(&route.to_string())
+            && matches!(present.tls, RouteTls::Secret(_))
+        {
+            route.tls.clone_from(&present.tls);
+        }
+    }
+    Arc::new(spec)
 }
 
 /// Ends an update all of whose slots are done.

@@ -65,6 +65,24 @@ pub(super) fn check_service(
     })
 }
 
+/// Gives the routes of an earlier spec their present certificates, where clients would refuse their own.
+/// Returns a notice for each.
+pub(super) fn keep_working(state: &State, earlier: &mut ServiceSpec, now: Time) -> Vec<String> {
+    let mut notices = Vec::new();
+    for route in &mut earlier.routes {
+        let Ok((_, present)) = state.route(&route.to_string()) else { continue };
+        let [own, working] = [&route.tls, &present.tls].map(|tls| served(state, &route.host, tls));
+        if let Some(why) = own.zip(working).and_then(|(own, working)| own.worse_than(&working, now))
+        {
+            notices.push(format!(
+                "route {route} keeps its present certificate: the earlier one {why}"
+            ));
+            route.tls.clone_from(&present.tls);
+        }
+    }
+    notices
+}
+
 fn check_logins(route: &Route, data: &SecretData) -> Result<(), Status> {
     data.logins().map(drop).map_err(|why| {
         let error = Invalid::new(Field::Route, route, format!("secret {} {why}", route.basic_auth));

@@ -157,23 +157,40 @@ impl ServiceService for Api {
             state.confine(&mut previous);
             writers::claim_again(state, &mut previous).map_err(|error| refused(&error))?;
             notices = state.leave_moved_routes(&mut previous, &|_| true);
+            notices.extend(route_certificates::keep_working(
+                state,
+                &mut previous,
+                manager.core.clock.now(),
+            ));
             notices.extend(undone_rollback(&service));
             notices.extend(remaining_update(&service));
             if keep_restrictions {
                 notices.extend(access::keep_restrictions(&mut previous, &service.spec));
+                state.keep_guarded_routes(&service, &mut previous);
             }
             let command = update(state, &service, previous, version, UpdateKind::Rollback)?;
-            let next = plan::applied(state, command.clone())?;
+            let mut next = plan::applied(state, command.clone())?;
             plan::refuse_stuck_limits(state, &next)?;
+            let mut commands = vec![command];
+            for route in &service.spec.routes {
+                // A user may lack the right to the former service.
+                if let Some((command, notice)) = state.return_route(&service, route, &next)
+                    && let Ok(returned) = plan::applied(&next, command.clone())
+                {
+                    next = returned;
+                    commands.push(command);
+                    notices.push(notice);
+                }
+            }
             if keep_restrictions || refuse_if_opens {
                 super::guards::refuse_openings(state, &next)?;
             }
-            Ok(command)
+            Ok((commands, ()))
         };
-        let (id, state) = manager.decide(name, choice).await?;
+        manager.decide_all(name, choice).await?;
         manager.warn(notices);
         Ok(Response::new(RollbackServiceResponse {
-            service: Some(changed(&manager, &state, &id)?),
+            service: Some(changed(&manager, &manager.view(), &service)?),
         }))
     }
 

@@ -165,7 +165,7 @@ impl StackService for Api {
         let choice = |state: &State, ids: &mut dyn IdSource| {
             let mut draft = Draft::new(state);
             draft.broken = self.manager()?.core.broken_releases(state);
-            let mut answer = draft.roll_back(&request, ids)?;
+            let mut answer = draft.roll_back(&request, ids, self.manager()?.core.clock.now())?;
             if request.keep_restrictions || request.refuse_if_opens {
                 super::guards::refuse_openings(state, &draft.state)?;
             }

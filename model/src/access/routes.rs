@@ -6,7 +6,7 @@ use ipnet::IpNet;
 
 use super::{Guard, Opening, predecessors, some_of};
 use crate::{
-    State,
+    Service, State,
     spec::{Route, ServiceSpec},
 };
 
@@ -17,6 +17,12 @@ fn serving<'a, T>(all: &'a [(T, &'a Route)], wanted: &Route) -> Option<&'a (T, &
     all.iter()
         .filter(|(_, route)| route.host == host && covers(route, wanted))
         .max_by_key(|(_, route)| route.path.len())
+}
+
+/// Returns whether another service would get the requests of a route without it.
+pub(crate) fn has_route_above(state: &State, service: &Service, route: &Route) -> bool {
+    let others = Vec::from_iter(state.routes().filter(|(owner, _)| owner.id != service.id));
+    serving(&others, route).is_some()
 }
 
 fn covers(outer: &Route, inner: &Route) -> bool {

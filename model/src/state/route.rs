@@ -51,23 +51,6 @@ impl State {
         found.ok_or_else(|| not_found("route", crate::spec::escape(name, 100)))
     }
 
-    /// Takes from an earlier spec the routes that have moved to a service that `stays` as it is, so that they
-    /// do not prevent a rollback. Returns a notice for each.
-    pub fn leave_moved_routes(
-        &self,
-        earlier: &mut ServiceSpec,
-        stays: &dyn Fn(&str) -> bool,
-    ) -> Vec<String> {
-        let mut notices = Vec::new();
-        earlier.routes.retain(|route| {
-            let owner = self.route(&route.to_string()).ok().map(|(service, _)| &service.spec.name);
-            let owner = owner.filter(|name| **name != earlier.name && stays(name));
-            notices.extend(owner.map(|name| format!("route {route} stays with {name}")));
-            owner.is_none()
-        });
-        notices
-    }
-
     /// Returns the hosts of all routes, each with the origin of its certificate.
     pub fn routed_hosts(&self) -> BTreeMap<&str, &RouteTls> {
         let mut hosts = BTreeMap::new();

@@ -6,6 +6,7 @@ mod grpc;
 mod handover;
 mod load;
 mod nodes;
+mod rollbacks;
 
 use std::fs;
 

@@ -10,7 +10,7 @@ use weft_manager_controller::{
     volumes::{notices, writers},
 };
 use weft_model::{
-    Command, Service, ServiceId, State, access,
+    Command, Service, ServiceId, State, Time, access,
     command::UpdateKind,
     object::StackRelease,
     secret::SecretKind,
@@ -23,7 +23,7 @@ use weft_proto::{
 
 use super::{Draft, change, deploy::about, history};
 use crate::{
-    api::{by_hand, plan},
+    api::{by_hand, plan, route_certificates},
     resolve,
 };
 
@@ -32,6 +32,7 @@ impl Draft {
         &mut self,
         request: &v1::RollbackStackRequest,
         ids: &mut dyn IdSource,
+        now: Time,
     ) -> Result<v1::RollbackStackResponse, Status> {
         let (before, stack) = (self.state.clone(), &request.stack);
         let release = choose(&before, stack, request.release)?;
@@ -48,6 +49,7 @@ impl Draft {
         }
         for spec in specs.iter_mut().map(Arc::make_mut) {
             kept.extend(self.state.leave_moved_routes(spec, &is_later));
+            kept.extend(route_certificates::keep_working(&before, spec, now));
             if let Some(latest) =
                 access::latest_spec(&before, spec).filter(|_| request.keep_restrictions)
             {
