@@ -126,7 +126,11 @@ fn is_useless(state: &State, service: &Service, task: &Arc<Task>) -> bool {
         return !may_stay(state, service, task) || (task.held && is_away(state, task));
     }
     let is_movable = service.spec.mode.replicas().is_some() && !service.spec.mode.is_job();
+    // A successor would begin the same run a second time.
+    let must_finish = service.spec.schedule.is_some()
+        && service.spec.restart.condition == weft_model::spec::RestartCondition::None;
     must_move(state, service, task)
+        && !must_finish
         && !(is_movable && task.is_ready())
         && !matches!(volumes::home(state, service, task.slot), Home::Node { .. })
 }

@@ -103,6 +103,24 @@ fn a_schedule_goes_on_after_the_clock_was_wrong() {
 }
 
 #[test]
+fn a_run_that_must_not_begin_twice_outlasts_a_drain() {
+    let mut world = World::running(2, 0, |spec| {
+        scheduled("@hourly")(spec);
+        spec.restart.condition = RestartCondition::None;
+    });
+    world.pass(HOUR);
+    let run = world.live();
+    let id = run[0].node.unwrap();
+    let mut spec = world.state.node(id).unwrap().spec.clone();
+    spec.availability = Availability::Drain;
+    world.apply(Command::UpdateNode { id, expect: None, spec });
+    world.pass(60);
+    assert_eq!(world.live(), run);
+    world.end(0, TaskState::Complete);
+    assert_eq!(runs(&world).last.unwrap().result, Some(JobResult::Complete));
+}
+
+#[test]
 fn a_time_is_skipped_while_a_task_runs() {
     let mut world = hourly();
     world.pass(HOUR);
