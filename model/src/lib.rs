@@ -24,6 +24,7 @@ pub mod point_to_point;
 pub mod rejected;
 mod request;
 pub mod root;
+mod route_rollback;
 pub mod schema;
 pub mod secret;
 pub mod spec;

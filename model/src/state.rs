@@ -38,7 +38,6 @@ mod predefined;
 mod rebalance;
 mod root;
 mod route;
-mod route_rollback;
 mod rules;
 mod runs;
 mod secret;

@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use super::State;
 use crate::{
-    Command, Service,
+    Command, Service, State,
     command::UpdateKind,
     spec::{Route, ServiceSpec},
     stack,
