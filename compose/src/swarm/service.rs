@@ -47,6 +47,13 @@ impl Writer<'_> {
         let log = spec.template.log.take().unwrap_or_default();
         set(&mut entry, "logging/driver", log.name.into());
         set(&mut entry, "logging/options", json!(log.options));
+        for port in spec.endpoint.ports.iter().filter(|port| port.published_port == 0) {
+            self.warn(format!(
+                "service {name}: Swarm has chosen the published port for {}, and Weft may choose another; \
+                 to keep it, publish it with its number",
+                port.target_port
+            ));
+        }
         set(&mut entry, "ports", spec.endpoint.ports.iter_mut().map(|it| self.port(it)).collect());
         let networks = spec.template.networks.take().unwrap_or_default();
         for attachment in take(&mut spec.networks).into_iter().chain(networks) {
