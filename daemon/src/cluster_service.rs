@@ -83,10 +83,12 @@ impl ClusterService for ClusterApi {
                 "a backup with secrets is encrypted, and this client cannot store its key",
             ));
         }
-        weft_worker::host::backups::record(
-            &self.node()?.settings().state_dir,
-            weft_model::object::NodeHealth::CLUSTER_STATE,
-        );
+        if !request.get_ref().confirms {
+            weft_worker::host::backups::record(
+                &self.node()?.settings().state_dir,
+                weft_model::object::NodeHealth::CLUSTER_STATE,
+            );
+        }
         let key = key.unwrap_or_default();
         let part = |data: &[u8]| Ok(BackupResponse { data: data.to_vec(), key: key.clone() });
         let parts: Vec<_> = file.chunks(BACKUP_PART_BYTES).map(part).collect();

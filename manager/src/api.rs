@@ -24,6 +24,7 @@ mod moves;
 mod networks;
 mod nodes;
 mod one_off;
+mod owner;
 mod pages;
 mod plan;
 mod policies;

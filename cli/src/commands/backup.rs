@@ -25,7 +25,8 @@ pub(super) async fn backup(
     context: &mut Context<'_>,
 ) -> Result {
     let failed = |status| client.refused("cluster backup", &status);
-    let answer = client.cluster().backup(v1::BackupRequest { accept_key: true }).await;
+    let answer =
+        client.cluster().backup(v1::BackupRequest { accept_key: true, confirms: true }).await;
     let mut parts = answer.map_err(failed)?.into_inner();
     let (mut file, mut key) = (Vec::new(), String::new());
     while let Some(part) = parts.message().await.map_err(failed)? {
@@ -39,10 +40,12 @@ pub(super) async fn backup(
             writeln!(context.err, "A restore needs this key: {key}")?;
         }
         if args.file == Path::new("-") {
-            return Ok(context.out.write_all(&file).and_then(|()| context.out.flush())?);
+            context.out.write_all(&file).and_then(|()| context.out.flush())?;
+            return super::volume_backup::confirm(client, "", context).await;
         }
         std::fs::write(&args.file, &file).map_err(unwritten(&args.file))?;
     }
+    super::volume_backup::confirm(client, "", context).await?;
     let about = match seal::is_sealed(&file) {
         true if !key.is_empty() => "It is encrypted: store it and its key in different places.",
         true => {

@@ -225,7 +225,8 @@ async fn rm(client: &Client, args: &NetworkRmArgs, context: &mut Context<'_>) ->
 
 async fn remove(client: &Client, name: &str) -> Result<(), Status> {
     let (scope, network) = find(client, name).await?;
-    let request = v1::RemoveNetworkRequest { network: network.id, request_id: request_id() };
+    let request =
+        v1::RemoveNetworkRequest { network: network.id, as_prune: false, request_id: request_id() };
     match scope {
         NetworkScope::Node => retry!(client, local_networks.remove(request)).await.map(drop),
         NetworkScope::Cluster => {

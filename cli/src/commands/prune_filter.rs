@@ -76,7 +76,11 @@ impl Matching {
             {
                 continue;
             }
-            let request = v1::RemoveNetworkRequest { network: one.id, request_id: request_id() };
+            let request = v1::RemoveNetworkRequest {
+                network: one.id,
+                as_prune: true,
+                request_id: request_id(),
+            };
             let answer = if local {
                 client.local_networks().remove(request).await
             } else {

@@ -156,6 +156,7 @@ impl Secrets<'_> {
             data,
             label_add: args.label_add.into_iter().collect(),
             label_rm: args.label_rm,
+            refuse_other_stack: false,
             request_id: request_id(),
         };
         let mut users =

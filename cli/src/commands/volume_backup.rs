@@ -58,6 +58,7 @@ pub(super) async fn backup(
         mode: mode.into(),
         uncompressed,
         force: args.force,
+        confirms: true,
     };
     print_notices(path.and_then(|it| file::misleading_name(it, uncompressed)).as_slice(), context)?;
     // First, so that nothing is paused for a file that cannot be written.
@@ -90,10 +91,24 @@ pub(super) async fn backup(
         }
         file.finish().map_err(|error| CliError::io(path.display(), error))?;
     }
+    confirm(&client, name, context).await?;
     if !args.quiet {
         writeln!(context.err, "{}", describe(&summary, mode))?;
     }
     Ok(())
+}
+
+/// Tells the node that the backup of a volume, or without a name that of the cluster, is stored.
+pub(super) async fn confirm(client: &Client, name: &str, context: &mut Context<'_>) -> Result {
+    let request = v1::ConfirmBackupRequest { name: name.to_owned() };
+    match client.volume_backups().confirm(request).await {
+        // A daemon before 0.5.0 keeps no times.
+        Err(status) if status.code() != tonic::Code::Unimplemented => {
+            let why = one_line(status.message());
+            warn(&format!("the backup is complete, but may be reported as late: {why}"), context)
+        }
+        Ok(_) | Err(_) => Ok(()),
+    }
 }
 
 async fn download(

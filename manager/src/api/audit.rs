@@ -21,6 +21,7 @@ pub struct AuditApi(pub Api, pub Arc<AuditLog>);
 impl AuditService for AuditApi {
     async fn list(&self, request: Request<v1::AuditRequest>) -> Answer<v1::AuditResponse> {
         let (manager, mut request) = (self.0.manager()?, request.into_inner());
+        let wants_more = request.tail == 0 || request.tail > TAIL_MAX;
         request.tail = if request.tail == 0 { TAIL_MAX } else { request.tail.min(TAIL_MAX) };
         if let Some(grant) = manager.grant() {
             request.stacks = grant
@@ -81,6 +82,11 @@ impl AuditService for AuditApi {
             ));
         }
         all.removed_nodes.extend(removed);
+        if wants_more && all.records.len() >= TAIL_MAX as usize {
+            all.notices.push(format!(
+                "only the last {TAIL_MAX} records are shown; select others with --user or --stack"
+            ));
+        }
         all.records.sort_by_key(|it| (it.time.as_ref().map(time), it.revision));
         all.records.drain(..all.records.len().saturating_sub(request.tail as usize));
         Ok(Response::new(all))

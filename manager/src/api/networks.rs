@@ -87,9 +87,14 @@ impl NetworkService for Api {
     ) -> Answer<RemoveNetworkResponse> {
         let manager = self.manager()?;
         let name = named(request.get_ref())?;
-        let RemoveNetworkRequest { network, .. } = request.into_inner();
+        let RemoveNetworkRequest { network, as_prune, .. } = request.into_inner();
         let choice = |state: &State, _: &mut dyn IdSource| {
-            Ok(Command::RemoveNetwork { id: resolve::network(state, &network)?.id })
+            let id = resolve::network(state, &network)?.id;
+            if as_prune && is_way_back(state, id) {
+                let message = format!("network {network} is in use by an unfinished update");
+                return Err(Status::failed_precondition(message));
+            }
+            Ok(Command::RemoveNetwork { id })
         };
         let (network_id, _) = manager.decide(name, choice).await?;
         let removed = network_id.parse::<NetworkId>().ok();
@@ -103,7 +108,9 @@ impl NetworkService for Api {
         let manager = self.manager()?;
         let unused = |state: &State| {
             let unused = state.networks().filter(|network| {
-                !network.spec.is_default() && state.network_users(network.id).is_empty()
+                !network.spec.is_default()
+                    && state.network_users(network.id).is_empty()
+                    && !is_way_back(state, network.id)
             });
             unused.map(|network| Command::RemoveNetwork { id: network.id }).collect()
         };
@@ -112,6 +119,12 @@ impl NetworkService for Api {
         let removed = pruned(outcome)?.into_iter().map(|id| name_of(&before, id)).collect();
         Ok(Response::new(PruneNetworksResponse { removed }))
     }
+}
+
+/// Returns whether an update that is under way or paused needs a network for its rollback.
+fn is_way_back(state: &State, network: NetworkId) -> bool {
+    let specs = state.services().flat_map(|service| service.specs_in_use());
+    specs.flat_map(|spec| &spec.networks).any(|usage| usage.network == network)
 }
 
 pub(super) fn create(

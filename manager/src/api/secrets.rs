@@ -85,6 +85,10 @@ impl SecretService for Api {
             let mut labels = secret.spec.labels.clone();
             labels.retain(|key, _| !request.label_rm.contains(key));
             labels.extend(request.label_add.clone());
+            let is_new = request.data.as_ref().is_some_and(|data| data[..] != *secret.data.bytes());
+            if request.refuse_other_stack && is_new {
+                super::owner::check_owner(&secret.spec.labels, &labels, super::owner::EXTERNAL)?;
+            }
             let expect = (request.version != 0).then_some(request.version);
             let (command, updates) =
                 update(state, &secret, expect, labels, request.data.as_deref(), |_| true)?;

@@ -335,6 +335,7 @@ pub const RULES: &[Rule] = &[
     call("/weft.v1.ContainerLayerService/Commit", Callers::API, Named),
     call("/weft.v1.ContainerLayerService/DiskUsage", Callers::READ, Named),
     stream("/weft.v1.VolumeBackupService/Backup", Callers::API, Named),
+    call("/weft.v1.VolumeBackupService/Confirm", Callers::API, Named),
     stream("/weft.v1.VolumeBackupService/Restore", Callers::API, Named),
     call("/weft.v1.VolumeService/Create", Callers::API, Named),
     call("/weft.v1.VolumeService/List", Callers::READ, Named),

@@ -130,7 +130,11 @@ mod tests {
         assert_eq!(first, backwards);
         assert_ne!(first, named(&request(labels[1..].to_vec())).unwrap());
         let id = "0123456789abcdef".to_owned();
-        let network = RemoveNetworkRequest { network: "a".to_owned(), request_id: id.clone() };
+        let network = RemoveNetworkRequest {
+            network: "a".to_owned(),
+            as_prune: false,
+            request_id: id.clone(),
+        };
         let service = RemoveServiceRequest { service: "a".to_owned(), request_id: id };
         assert_eq!(network.encode_to_vec(), service.encode_to_vec());
         assert_ne!(named(&network).unwrap(), named(&service).unwrap());

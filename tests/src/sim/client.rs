@@ -152,7 +152,11 @@ impl Client {
     async fn remove_network(&mut self, name: String) {
         let what = format!("remove network {name}");
         let call = |request_id| {
-            Call::RemoveNetwork(RemoveNetworkRequest { network: name.clone(), request_id })
+            Call::RemoveNetwork(RemoveNetworkRequest {
+                network: name.clone(),
+                as_prune: false,
+                request_id,
+            })
         };
         let outcome = self.caller.call(&what, call).await;
         let mut entries = self.caller.expected.lock();

@@ -101,6 +101,11 @@ fn objects_and_errors_are_as_in_swarm() {
 }
 
 #[test]
+fn docker_undoes_nothing_that_it_cannot_see() {
+    run_script("docker_api/unseen", 1);
+}
+
+#[test]
 fn wrong_socket_settings_stop_the_daemon() {
     let lab = Lab::new("docker-settings", 1);
     let (host, dir) = (lab.host(1), lab.dir().display().to_string());

@@ -9,7 +9,7 @@ use weft_tests::{Lab, TIMEOUT, eventually};
 use crate::secrets::shell;
 
 /// The first one is the control.
-const INTERRUPTIONS: [&str; 14] = [
+const INTERRUPTIONS: [&str; 16] = [
     "true",
     "weft service scale -d $app=4",
     "weft service update -d --label-add team=web $app",
@@ -23,6 +23,8 @@ const INTERRUPTIONS: [&str; 14] = [
     "echo new | weft config update -d ${stack}_site -",
     "echo new >content; weft stack deploy -d -c bad.yml $stack",
     "weft stack deploy -d -c bad.yml $stack",
+    "weft system prune -af; weft secret prune -f; weft config prune -f",
+    "weft network prune -f --filter until=0s",
     "weft node update --availability drain $(weft service ps --format {{.Node}} -f name=$app.2 $app | head -1)",
 ];
 

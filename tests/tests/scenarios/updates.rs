@@ -1,6 +1,6 @@
 //! Planned and monitored updates, reservations, jobs and templates.
 
-use weft_tests::Lab;
+use weft_tests::{Lab, TIMEOUT, eventually};
 
 use super::secrets::shell;
 
@@ -71,4 +71,21 @@ fn jobs_run_to_completion_and_again_on_request() {
     sh("weft service create --mode replicated-job --restart-delay 0s --restart-max-attempts 1 \
         --restart-window 10m $IMAGE false")
     .refused(1, &["failed: task: non-zero exit (1)"]);
+}
+
+#[test]
+fn prune_keeps_the_network_of_the_way_back() {
+    let lab = Lab::cluster("prune-way-back", 1, 0);
+    let sh = |script: &str| shell(&lab, 1, script);
+    sh("weft network create -d overlay old; weft network create -d overlay new
+        weft service create -q --name web --network old --stop-signal KILL --update-monitor 100ms $IMAGE sleep 1000
+        weft service update -d --update-monitor 1h --rollback-monitor 100ms --network-rm old --network-add new web")
+    .ok();
+    eventually("the old task has left", TIMEOUT, || {
+        sh("weft service ps --format '{{.CurrentState}}' web | head -1").has("Running")?;
+        sh("weft network inspect -f '{{len .Containers}}' old").is("0")
+    });
+    sh("weft network prune -f; weft network prune -f --filter until=0s; weft service rollback web")
+        .ok();
+    sh("weft network prune -f").prints(&["new"]);
 }

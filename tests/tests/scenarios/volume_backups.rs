@@ -214,3 +214,17 @@ fn nightly_backup_saves_the_own_volume_of_a_node_also_when_it_has_become_empty()
     assert!(!sh("tar tf spool.tar").ok().contains("of-n"));
     sh("tar tf spool.tar.before-empty").prints(&["of-n1"]);
 }
+
+#[test]
+fn backup_that_the_client_cannot_store_does_not_count() {
+    let lab = Lab::cluster("unstored", 1, 0);
+    let sh = |script: &str| shell(&lab, 1, script);
+    let recorded = || {
+        std::fs::read_to_string(lab.host(1).state_dir().join("backups.json")).unwrap_or_default()
+    };
+    sh("weft run --rm -v data:/data $IMAGE touch /data/table").ok();
+    sh("! weft volume backup data -o /dev/full && ! weft cluster backup /dev/full").ok();
+    assert_eq!(recorded(), "");
+    sh("weft volume backup data -o saved; weft cluster backup state").ok();
+    assert!(recorded().contains("data") && recorded().contains("(cluster)"), "{}", recorded());
+}

@@ -60,7 +60,7 @@ impl LocalNetworkService for NetworkApi {
     }
 
     async fn remove(&self, request: Request<RemoveNetworkRequest>) -> Reply<RemoveNetworkResponse> {
-        let RemoveNetworkRequest { network, request_id } = request.into_inner();
+        let RemoveNetworkRequest { network, request_id, as_prune: _ } = request.into_inner();
         let removed = self.sources.local()?.remove_network(named(&request_id)?, network).await;
         let network_id = removed.map_err(own::status)?;
         Ok(Response::new(RemoveNetworkResponse { network_id }))

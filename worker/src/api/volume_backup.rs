@@ -33,6 +33,19 @@ impl VolumeBackupService for Sources {
         Ok(Response::new(ReceiverStream::new(from).boxed()))
     }
 
+    async fn confirm(
+        &self,
+        request: Request<v1::ConfirmBackupRequest>,
+    ) -> Reply<v1::ConfirmBackupResponse> {
+        let name = match request.into_inner().name {
+            name if name.is_empty() => weft_model::object::NodeHealth::CLUSTER_STATE.to_owned(),
+            name => on_volumes(self, move |volumes| volumes.get(&name)).await?.name,
+        };
+        let state_dir = self.state_dir.clone();
+        blocking(move || crate::host::backups::record(&state_dir, &name)).await?;
+        Ok(Response::new(v1::ConfirmBackupResponse {}))
+    }
+
     async fn restore(
         &self,
         request: Request<Streaming<v1::RestoreVolumeRequest>>,

@@ -119,11 +119,12 @@ async fn no_second_ingress(call: &Call, status: Status) -> Error {
 async fn remove_one(
     call: &Call,
     name: &str,
+    as_prune: bool,
 ) -> std::result::Result<v1::RemoveNetworkResponse, Status> {
     let (scope, v1::Network { id: network, .. }) = find(call.client(), name).await?;
     match scope {
         NetworkScope::Cluster => {
-            change!(call, networks.remove(RemoveNetworkRequest { network })).await
+            change!(call, networks.remove(RemoveNetworkRequest { network, as_prune })).await
         }
         NetworkScope::Node => {
             change!(call, local_networks.remove(RemoveNetworkRequest { network })).await
@@ -159,12 +160,14 @@ pub async fn remove(call: &Call, name: &str) -> Reply {
     // After an error or the timeout, the removal gives the reason.
     let _ = tokio::time::timeout(STOP_TIME, tasks_stopped(call, &network.id)).await;
     let is_ingress = network.spec.is_some_and(|spec| spec.ingress);
-    remove_one(call, &network.id).await.map_err(|status| match (Error::from(status), scope) {
-        (error, _) if is_ingress && error.is_precondition() => error
-            .begin_with("ingress network cannot be removed because services depend on it")
-            .in_swarm(),
-        (error, NetworkScope::Cluster) => error.in_swarm(),
-        (error, NetworkScope::Node) => error,
+    remove_one(call, &network.id, false).await.map_err(|status| {
+        match (Error::from(status), scope) {
+            (error, _) if is_ingress && error.is_precondition() => error
+                .begin_with("ingress network cannot be removed because services depend on it")
+                .in_swarm(),
+            (error, NetworkScope::Cluster) => error.in_swarm(),
+            (error, NetworkScope::Node) => error,
+        }
     })?;
     if is_ingress {
         // As in Swarm, it stays removed. Nodes of older releases cannot store that.
@@ -195,7 +198,7 @@ pub async fn prune(call: &Call) -> Reply {
     let mut removed = Vec::new();
     let rules = filter::prune_rules(|it: &Network| &it.labels, |it| &it.created);
     for network in filter::select(call, &rules, unused)? {
-        if filter::pruned(remove_one(call, &network.id).await)?.is_some() {
+        if filter::pruned(remove_one(call, &network.id, true).await)?.is_some() {
             removed.push(network.name);
         }
     }

@@ -98,6 +98,7 @@ pub async fn update(call: &Call, name: &str) -> Reply {
             data: Some(new.data).filter(|data| !data.is_empty()),
             label_rm: old.labels.into_keys().filter(|key| !new.labels.contains_key(key)).collect(),
             label_add: new.labels,
+            refuse_other_stack: true,
         })
     )
     .await?;

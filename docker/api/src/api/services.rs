@@ -64,8 +64,13 @@ pub async fn inspect(call: &Call, name: &str) -> Reply {
 /// Applies the request to a spec. Returns whether the update is forced, and the warnings.
 async fn apply(call: &Call, spec: &mut v1::ServiceSpec) -> Result<(bool, Vec<String>)> {
     let before = spec.container.as_ref().map(|container| container.image.clone());
+    let mounts =
+        spec.container.as_ref().map(|container| container.mounts.clone()).unwrap_or_default();
     let (force, mut warnings) =
         call.body_with_warnings(|body: ServiceSpec, report| body.apply(spec, report)).await?;
+    if call.version < 45 {
+        keep_subpaths(&mut spec.container.get_or_insert_default().mounts, &mounts);
+    }
     // `docker stack deploy` does not show the warnings for a new service.
     for warning in &warnings {
         tracing::warn!(service = %shown(&spec.name), "{warning}");
@@ -156,4 +161,15 @@ pub async fn remove(call: &Call, name: &str) -> Reply {
     let service = name.to_owned();
     change!(call, services.remove(RemoveServiceRequest { service })).await?;
     reply::ok()
+}
+
+/// Clients before version 1.45 drop the subpath of a mount, which would give the task the whole volume.
+fn keep_subpaths(mounts: &mut [v1::Mount], before: &[v1::Mount]) {
+    for mount in mounts.iter_mut().filter(|mount| mount.volume_subpath.is_empty()) {
+        let is_same =
+            |old: &&v1::Mount| (&old.source, &old.target) == (&mount.source, &mount.target);
+        if let Some(old) = before.iter().find(is_same) {
+            mount.volume_subpath.clone_from(&old.volume_subpath);
+        }
+    }
 }

@@ -73,6 +73,12 @@ impl PortConfig {
             (&old.protocol, old.target_port, old.published_port)
                 == (&protocol, target_port, published_port)
         });
+        // The client cannot see the address of the port, and must not open it by a new target.
+        let same = same.or_else(|| {
+            before
+                .iter()
+                .position(|old| (&old.protocol, old.published_port) == (&protocol, published_port))
+        });
         let old = same.map(|index| before.remove(index)).unwrap_or_default();
         let modes = [("ingress", PublishMode::Ingress), ("host", PublishMode::Host)];
         v1::ServicePort {

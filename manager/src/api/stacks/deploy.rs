@@ -1,9 +1,6 @@
 //! Decides a deployment: compares each object with the one of its name in the cluster.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use tonic::{Code, Status};
 use weft_manager_controller::{
@@ -32,6 +29,7 @@ use crate::{
     api::{
         by_hand,
         networks::{self, Allocated},
+        owner::{EXTERNAL, check_owner},
         plan, route_certificates, routes, secrets, services,
     },
     store::MAX_PROPOSAL_BYTES,
@@ -369,8 +367,6 @@ pub(super) fn valid_networks(request: &v1::DeployStackRequest) -> Vec<NetworkSpe
     specs.flatten().filter(|spec| spec.check().is_ok()).collect()
 }
 
-const EXTERNAL: &str = "choose another name, or use it as it is with `external: true`";
-
 /// Returns the update that replaces a whole spec. The pin stays unless there is a new one, so that
 /// an unreachable registry restarts nothing.
 fn replacement(present: &Service, mut spec: v1::ServiceSpec) -> v1::UpdateServiceRequest {
@@ -413,19 +409,6 @@ fn names(request: &v1::DeployStackRequest) -> Result<BTreeSet<String>, Status> {
 /// Puts the object in front of the message of an error.
 pub(super) fn about(kind: &str, name: &str) -> impl Fn(Status) -> Status {
     move |status| convert::details::with_subject(&status, format!("{kind} {name:.100}"))
-}
-
-pub(super) fn check_owner(
-    present: &BTreeMap<String, String>,
-    wanted: &BTreeMap<String, String>,
-    hint: &str,
-) -> Result<(), Status> {
-    let message = match stack::name(present) {
-        owner if owner == stack::name(wanted) => return Ok(()),
-        Some(owner) => format!("already exists in the stack {owner}"),
-        None => "already exists outside of the stack".to_owned(),
-    };
-    Err(hinted(Code::AlreadyExists, message, Some(hint)))
 }
 
 fn immutable(key: &str) -> Status {

@@ -23,7 +23,7 @@ use weft_proto::{
 
 use super::{Draft, change, deploy::about, history};
 use crate::{
-    api::{by_hand, plan, route_certificates},
+    api::{by_hand, owner, plan, route_certificates},
     resolve,
 };
 
@@ -179,7 +179,7 @@ impl Draft {
                 change(StackAction::Create, "service", &released.name),
             );
         };
-        super::deploy::check_owner(&present.spec.labels, &spec.labels, "remove it first")?;
+        owner::check_owner(&present.spec.labels, &spec.labels, "remove it first")?;
         spec.force_update = present.spec.force_update;
         spec.recreated = present.spec.recreated;
         former::carry_over(state, present, &mut spec);

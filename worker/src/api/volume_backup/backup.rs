@@ -31,6 +31,7 @@ pub(super) struct Backup {
     volume: Volume,
     mode: BackupMode,
     force: bool,
+    confirms: bool,
     compression: Compression,
     client: Sender,
     progress: Progress,
@@ -45,7 +46,7 @@ impl Backup {
         request: v1::BackupVolumeRequest,
         client: Sender,
     ) -> Result<Self, Status> {
-        let v1::BackupVolumeRequest { name, mode, uncompressed, force } = request;
+        let v1::BackupVolumeRequest { name, mode, uncompressed, force, confirms } = request;
         let mode = mode.try_into().map_err(|_| Status::invalid_argument("unknown mode"))?;
         let get = move |volumes: &Volumes| {
             volumes.get(&name).and_then(|volume| volume.check_local().map(|()| volume))
@@ -55,6 +56,7 @@ impl Backup {
             volume: on_volumes(sources, get).await?,
             mode,
             force,
+            confirms,
             compression: if uncompressed { Compression::None } else { Compression::Zstd },
             client,
             progress: Progress::default(),
@@ -230,6 +232,9 @@ impl Backup {
             self.summary.notices.push(format!("device nodes are left out: {skipped}"));
         }
         events::publish("volume", "backup", &self.volume.name, &[("driver", "local")]);
+        if self.confirms {
+            return Ok(());
+        }
         let state_dir = self.sources.state_dir.clone();
         let name = self.volume.name.clone();
         blocking(move || crate::host::backups::record(&state_dir, &name)).await
