@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use weft_model::{
     Desired, Service, State, Task, TaskState,
-    object::{Cause, Slot, UpdateState, UpdateStatus},
+    object::{Cause, Slot, StackRelease, UpdateState, UpdateStatus},
     spec::{RestartCondition, UpdateConfig},
     stack::{self, Condition},
 };
@@ -67,6 +67,32 @@ pub fn failure<'a>(state: &'a State, step: &'a Service) -> Option<&'a Task> {
         restart::after(step, task, &slot, state.now()).is_none_or(|next| next.attempt >= ATTEMPTS)
     };
     ended.filter(is_last).min_by_key(|task| task.status.since)
+}
+
+/// Returns whether a step has failed, while a service has the spec of a release with an earlier one.
+pub(crate) fn is_of_later_release(state: &State, step: &Service, service: &Service) -> bool {
+    let releases = state.stack_releases(stack::name(&service.spec.labels).unwrap_or_default());
+    let is_earlier = |release: &StackRelease| {
+        let has_same = |present: &Service| {
+            let released = release.services.iter().find(|spec| spec.name == present.spec.name);
+            released.is_some_and(|spec| spec.makes_same_tasks(&present.spec))
+        };
+        !release.failed && has_same(service) && !has_same(step)
+    };
+    releases.iter().any(is_earlier) && failure(state, step).is_some()
+}
+
+/// Returns whether the release of a step was taken back. A further attempt would change the data of the
+/// release that serves.
+pub(crate) fn is_given_up(state: &State, step: &Service) -> bool {
+    if !is_step(step) || failure(state, step).is_none() {
+        return false;
+    }
+    let dependents = Vec::from_iter(
+        state.services().filter(|other| steps_of(state, other).any(|own| own.id == step.id)),
+    );
+    dependents.iter().any(|service| is_of_later_release(state, step, service))
+        && dependents.iter().all(|service| awaited(state, service).is_none())
 }
 
 /// Returns the step that an update waits for, or has failed by.

@@ -35,6 +35,11 @@ pub(crate) fn run(
     }
     let mut slots = slots::of(draft.state(), service);
     let state = draft.state().clone();
+    if hold::is_given_up(&state, service) {
+        let waiting = state.tasks_of(service.id).filter(|task| task.desired == Desired::Running);
+        waiting.filter(|task| !has_started(task)).for_each(|task| slots::stop(draft, task));
+        return;
+    }
     let is_active = |task: &Task| fills(&state, task) || is_ending(&state, task);
     let active = slots.values().filter(|tasks| tasks.iter().any(|task| is_active(task))).count();
     let mut room = match service.spec.mode {

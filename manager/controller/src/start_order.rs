@@ -27,7 +27,11 @@ pub(crate) fn obstacle(state: &State, service: &Service, task: &Task) -> Option<
     let (name, condition) =
         stack::dependencies(&service.spec.labels).find(|(name, condition)| {
             let other = state.service_named(name).filter(|other| other.spec.name == *name);
-            other.is_some_and(|other| other.id != service.id && !is_ready(state, other, *condition))
+            other.is_some_and(|other| {
+                other.id != service.id
+                    && !is_ready(state, other, *condition)
+                    && !(hold::is_step(other) && hold::is_of_later_release(state, other, service))
+            })
         })?;
     if since_start(state, service).any(|task| task.node.is_some() || task.attempt > 0) {
         return None;

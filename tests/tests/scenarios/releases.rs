@@ -129,3 +129,33 @@ fn errors_take_back_a_release_unless_the_old_one_has_them_too() {
     until("completed");
     host.cli("top").prints(&["problem: http://10.99.0.2 answered"]);
 }
+
+#[test]
+fn migration_of_a_release_that_was_taken_back_ends_and_holds_up_nothing() {
+    let lab = Lab::cluster("given-up", 1, 0);
+    let sh = |script: &str| crate::secrets::shell(&lab, 1, script);
+    let file = serde_json::json!({ "services": {
+        "migrate": {
+            "image": lab.image(),
+            "command": "test ${RELEASE} = 1",
+            "deploy": { "mode": "replicated-job", "restart_policy": { "delay": "100ms" } },
+        },
+        "web": {
+            "image": lab.image(),
+            "command": "sleep 100${RELEASE}",
+            "stop_signal": "KILL",
+            "depends_on": { "migrate": { "condition": "service_completed_successfully" } },
+            "deploy": { "update_config": { "failure_action": "rollback", "monitor": "100ms" } },
+        },
+    } });
+    std::fs::write(lab.dir().join("shop.yml"), file.to_string()).unwrap();
+    sh("RELEASE=1 weft stack deploy -q -c shop.yml shop").ok();
+    assert_eq!(sh("RELEASE=2 weft stack deploy -q -c shop.yml shop").code, 1);
+    sh("weft service scale -q shop_web=0; weft service scale -q shop_web=1").ok();
+    let states =
+        sh("weft service ps --format '{{.DesiredState}} {{.CurrentState}}' shop_migrate").ok();
+    assert!(states.matches("Failed").count() == 3 && !states.contains("Running"), "{states}");
+    assert!(!states.contains("Ready"), "{states}");
+    assert_eq!(sh("RELEASE=2 weft stack deploy -q -c shop.yml shop").code, 1);
+    sh("RELEASE=1 weft stack deploy -q -c shop.yml shop").ok();
+}
