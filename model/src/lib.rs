@@ -15,6 +15,7 @@ pub mod compatibility;
 pub mod credential;
 pub mod error;
 pub mod fault;
+mod fields;
 #[doc(hidden)]
 pub mod fixtures;
 pub mod id;

@@ -48,7 +48,9 @@ impl Matching {
                 force: false,
                 request_id: request_id(),
             };
-            if one.pid == 0
+            // As without a filter, tasks and containers that wait for their restart stay.
+            if one.service_id.is_empty()
+                && ["created", "exited", "dead"].contains(&one.status.as_str())
                 && self.matches(&one.labels, one.created_at)
                 && unless_used(client.containers().remove(request).await)?.is_some()
             {

@@ -55,8 +55,19 @@ impl State {
             let bound = self.binding(volume).and_then(|it| self.node(it.node));
             service.spec.mode.replicas().is_some() && bound.is_some_and(|node| allows(node))
         };
+        let value = |field: &str| match field {
+            ".Service.ID" => Some(service.id.to_string()),
+            ".Service.Name" => Some(service.spec.name.clone()),
+            ".Node.Hostname" => Some(node.description.hostname.clone()),
+            ".Node.ID" => Some(node.id.to_string()),
+            ".Task.Slot" if service.spec.mode.replicas().is_none() => Some(node.id.to_string()),
+            _ => None,
+        };
         let is_mounted = service.spec.container.mounts.iter().any(|mount| {
-            matches!(mount, Mount::Volume { name, scope: VolumeScope::Cluster, .. } if name == volume)
+            let Mount::Volume { name, scope: VolumeScope::Cluster, .. } = mount else {
+                return false;
+            };
+            name == volume || name.contains("{{") && crate::fields::expand(name, value) == volume
         });
         is_mounted && allows(node) && !follows_binding()
     }

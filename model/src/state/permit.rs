@@ -45,10 +45,7 @@ fn volumes(spec: &ServiceSpec) -> impl Iterator<Item = String> {
 
 /// Expands the start of a name such as `{{.Service.Name}}-{{.Task.Slot}}`, which decides its stack.
 fn with_service_name(volume: &str, spec: &ServiceSpec) -> String {
-    let rest = volume.strip_prefix("{{").and_then(|template| {
-        template.trim_start().strip_prefix(".Service.Name")?.trim_start().strip_prefix("}}")
-    });
-    rest.map_or_else(|| volume.to_owned(), |rest| format!("{}{rest}", spec.name))
+    crate::fields::expand(volume, |field| (field == ".Service.Name").then(|| spec.name.clone()))
 }
 
 struct Judge<'a> {

@@ -185,3 +185,22 @@ fn settings_of_volumes_are_kept_or_said_to_have_no_effect() {
     shows(&lab, "weft stack ps --no-trunc shop", "missing plugin");
     assert_eq!(sh("weft ps -q").ok(), "");
 }
+
+#[test]
+fn no_prune_takes_what_a_service_returns_to() {
+    let lab = Lab::cluster("prune-returns", 1, 0);
+    let sh = |script: &str| shell(&lab, 1, script);
+    sh("weft service create -q --name agent --mode global --stop-signal KILL --update-monitor 100ms \
+            --mount 'src=host-{{.Node.Hostname}},dst=/a' --mount 'src=slot-{{.Task.Slot}},dst=/b' \
+            $IMAGE sh -c 'touch /a/file /b/file; sleep 1000'
+        weft run -d --name crashing --restart always $IMAGE false
+        weft node drain n1")
+    .ok();
+    // Nodes report their volumes with a delay. Until then, all count as needed.
+    sh("weft run --rm -v spare:/d $IMAGE touch /d/file").ok();
+    eventually("a prune works", weft_tests::TIMEOUT, || {
+        sh("weft system prune -f --filter until=0s; weft volume prune -af").has("spare")
+    });
+    sh("weft volume ls -q").prints(&["host-n1", "slot-"]);
+    sh("weft ps -a").prints(&["crashing"]);
+}
