@@ -331,6 +331,7 @@ fn update_request(
         force,
         keep_files: false,
         refuse_if_stuck: false,
+        keep_limits: false,
         pause_after: 0,
         schema_level: weft_proto::convert::level::LEVEL,
         update_mask: Some(FieldMask { paths: paths.collect() }),

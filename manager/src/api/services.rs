@@ -266,6 +266,9 @@ pub(super) fn requested_update(
     }
     let wire = changes::service(&service.spec, request).map_err(|error| invalid(&error))?;
     let mut spec = parse_spec(state, &wire, source)?;
+    if request.keep_limits && !spec.container.is_confined() {
+        state.keep_confined(&mut spec);
+    }
     if wire.registry_credentials.is_none() {
         spec.registry_auth.clone_from(&service.spec.registry_auth);
     }

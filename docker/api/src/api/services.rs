@@ -64,13 +64,10 @@ pub async fn inspect(call: &Call, name: &str) -> Reply {
 /// Applies the request to a spec. Returns whether the update is forced, and the warnings.
 async fn apply(call: &Call, spec: &mut v1::ServiceSpec) -> Result<(bool, Vec<String>)> {
     let before = spec.container.as_ref().map(|container| container.image.clone());
-    let mounts =
-        spec.container.as_ref().map(|container| container.mounts.clone()).unwrap_or_default();
+    let old = spec.container.clone().unwrap_or_default();
     let (force, mut warnings) =
         call.body_with_warnings(|body: ServiceSpec, report| body.apply(spec, report)).await?;
-    if call.version < 45 {
-        keep_subpaths(&mut spec.container.get_or_insert_default().mounts, &mounts);
-    }
+    keep_unknown(spec.container.get_or_insert_default(), &old, call.version);
     // `docker stack deploy` does not show the warnings for a new service.
     for warning in &warnings {
         tracing::warn!(service = %shown(&spec.name), "{warning}");
@@ -149,6 +146,8 @@ pub async fn update(call: &Call, name: &str) -> Reply {
             force,
             update_mask,
             refuse_if_stuck: false,
+            // `docker stack deploy` replaces all labels, and with them the mark of the limits.
+            keep_limits: true,
             schema_level: weft_proto::convert::level::LEVEL
         })
     )
@@ -163,13 +162,28 @@ pub async fn remove(call: &Call, name: &str) -> Reply {
     reply::ok()
 }
 
-/// Clients before version 1.45 drop the subpath of a mount, which would give the task the whole volume.
-fn keep_subpaths(mounts: &mut [v1::Mount], before: &[v1::Mount]) {
-    for mount in mounts.iter_mut().filter(|mount| mount.volume_subpath.is_empty()) {
-        let is_same =
-            |old: &&v1::Mount| (&old.source, &old.target) == (&mount.source, &mount.target);
-        if let Some(old) = before.iter().find(is_same) {
-            mount.volume_subpath.clone_from(&old.volume_subpath);
+/// Keeps the settings that a client drops because they are newer than its version of the API. Later clients
+/// also speak 1.44, so from there only a subpath stays: without it, the task would get the whole volume.
+fn keep_unknown(new: &mut v1::ContainerSpec, old: &v1::ContainerSpec, version: u32) {
+    let is_old = version < 44;
+    for mount in &mut new.mounts {
+        let is_same = |other: &&v1::Mount| {
+            (&other.r#type, &other.source, &other.target)
+                == (&mount.r#type, &mount.source, &mount.target)
+        };
+        let Some(before) = old.mounts.iter().find(is_same) else { continue };
+        if version < 45 && mount.volume_subpath.is_empty() {
+            mount.volume_subpath.clone_from(&before.volume_subpath);
         }
+        if is_old && mount.tmpfs_options.is_empty() {
+            mount.tmpfs_options.clone_from(&before.tmpfs_options);
+        }
+    }
+    if is_old && new.oom_score_adj == 0 {
+        new.oom_score_adj = old.oom_score_adj;
+    }
+    if let Some((health, before)) = new.health.as_mut().zip(old.health.as_ref()).filter(|_| is_old)
+    {
+        health.start_interval = health.start_interval.or(before.start_interval);
     }
 }
