@@ -64,8 +64,13 @@ fn ending(
 fn backups(state: &State, now: Time) -> impl Iterator<Item = Problem> {
     // A volume may have moved, and any manager may have saved the state.
     let mut all = BTreeMap::<&str, BTreeSet<Time>>::new();
-    for (name, times) in state.nodes().flat_map(|node| &node.description.health.backups) {
-        all.entry(name).or_default().extend(times);
+    for node in state.nodes() {
+        for (name, times) in &node.description.health.backups {
+            // Later backups are of a copy that no task uses.
+            let left = state.binding(name).filter(|binding| binding.node != node.id);
+            let is_live = |time: &&Time| left.is_none_or(|binding| **time <= binding.meta.updated);
+            all.entry(name).or_default().extend(times.iter().filter(is_live));
+        }
     }
     all.into_iter().filter_map(move |(name, times)| {
         let severity = lateness(&times, now)?;

@@ -228,3 +228,23 @@ fn backup_that_the_client_cannot_store_does_not_count() {
     sh("weft volume backup data -o saved; weft cluster backup state").ok();
     assert!(recorded().contains("data") && recorded().contains("(cluster)"), "{}", recorded());
 }
+
+#[test]
+fn backup_of_an_unused_copy_hides_no_late_one() {
+    let lab = Lab::cluster("unused-copy", 1, 1);
+    shell(
+        &lab,
+        1,
+        "weft run --rm -v data:/data $IMAGE touch /data/table; weft volume bind data n1",
+    )
+    .ok();
+    shell(&lab, 2, "weft volume create data; weft volume backup data -o unused").ok();
+    let times = lab.host(1).state_dir().join("backups.json");
+    std::fs::write(times, r#"{"data": [1000]}"#).unwrap();
+    lab.host(2).restart();
+    lab.host(1).restart();
+    weft_tests::eventually("both nodes have reported", weft_tests::TIMEOUT, || {
+        shell(&lab, 1, "weft node ls --format {{.Status}}").is("Ready\nReady")?;
+        shell(&lab, 1, "weft top").has("the last backup of volume data")
+    });
+}
