@@ -21,7 +21,6 @@ pub struct AuditApi(pub Api, pub Arc<AuditLog>);
 impl AuditService for AuditApi {
     async fn list(&self, request: Request<v1::AuditRequest>) -> Answer<v1::AuditResponse> {
         let (manager, mut request) = (self.0.manager()?, request.into_inner());
-        let wants_more = request.tail == 0 || request.tail > TAIL_MAX;
         request.tail = if request.tail == 0 { TAIL_MAX } else { request.tail.min(TAIL_MAX) };
         if let Some(grant) = manager.grant() {
             request.stacks = grant
@@ -82,7 +81,7 @@ impl AuditService for AuditApi {
             ));
         }
         all.removed_nodes.extend(removed);
-        if wants_more && all.records.len() >= TAIL_MAX as usize {
+        if request.tail == TAIL_MAX && all.records.len() >= TAIL_MAX as usize {
             all.notices.push(format!(
                 "only the last {TAIL_MAX} records are shown; select others with --user or --stack"
             ));

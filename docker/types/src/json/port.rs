@@ -75,9 +75,10 @@ impl PortConfig {
         });
         // The client cannot see the address of the port, and must not open it by a new target.
         let same = same.or_else(|| {
-            before
-                .iter()
-                .position(|old| (&old.protocol, old.published_port) == (&protocol, published_port))
+            before.iter().position(|old| {
+                published_port != 0
+                    && (&old.protocol, old.published_port) == (&protocol, published_port)
+            })
         });
         let old = same.map(|index| before.remove(index)).unwrap_or_default();
         let modes = [("ingress", PublishMode::Ingress), ("host", PublishMode::Host)];
