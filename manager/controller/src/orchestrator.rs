@@ -6,7 +6,9 @@ use std::{
     sync::Arc,
 };
 
-use weft_model::{Command, Desired, NodeId, Service, State, Task, TaskState, object::Slot};
+use weft_model::{
+    Command, Desired, NodeId, Service, State, Task, TaskState, object::Slot, spec::RestartCondition,
+};
 
 use crate::ids::IdSource;
 use crate::{
@@ -125,12 +127,12 @@ fn is_useless(state: &State, service: &Service, task: &Arc<Task>) -> bool {
     if !has_started(task) {
         return !may_stay(state, service, task) || (task.held && is_away(state, task));
     }
-    let is_movable = service.spec.mode.replicas().is_some() && !service.spec.mode.is_job();
     // A successor would begin the same run a second time.
-    let must_finish = service.spec.schedule.is_some()
-        && service.spec.restart.condition == weft_model::spec::RestartCondition::None;
+    if service.spec.schedule.is_some() && service.spec.restart.condition == RestartCondition::None {
+        return false;
+    }
+    let is_movable = service.spec.mode.replicas().is_some() && !service.spec.mode.is_job();
     must_move(state, service, task)
-        && !must_finish
         && !(is_movable && task.is_ready())
         && !matches!(volumes::home(state, service, task.slot), Home::Node { .. })
 }
