@@ -45,8 +45,9 @@ pub struct Trees {
     pub image: Option<File>,
     /// Mount points that the runtime has created. They are changes only if something in them is.
     pub mount_points: Vec<&'static str>,
-    /// A path that vanishes before a removal of the container deletes its first file.
-    pub home: PathBuf,
+    /// A path that vanishes before a removal of the container deletes its first file. `None`: the container
+    /// has no files of its own yet.
+    pub home: Option<PathBuf>,
 }
 
 impl Trees {
@@ -60,7 +61,7 @@ impl Trees {
 
     /// Tells a removal of the container from a program that deletes some of its files.
     fn check_present(&self) -> io::Result<()> {
-        match self.home.try_exists()? {
+        match self.home.as_ref().map_or(Ok(true), |home| home.try_exists())? {
             true => Ok(()),
             false => Err(io::Error::other("the container was removed meanwhile")),
         }
@@ -161,7 +162,8 @@ mod tests {
             fs::create_dir_all(home.join(name)).unwrap();
         }
         let container = File::open(&home).unwrap();
-        let trees = Trees { container, image: None, mount_points: Vec::new(), home: home.clone() };
+        let trees =
+            Trees { container, image: None, mount_points: Vec::new(), home: Some(home.clone()) };
         trees.pack(Deleting(Some(home.join("b")))).unwrap();
         let error = trees.pack(Deleting(Some(home))).unwrap_err();
         assert_eq!(error.to_string(), "the container was removed meanwhile");

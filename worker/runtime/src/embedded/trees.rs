@@ -24,6 +24,8 @@ impl Embedded {
     pub async fn trees(&self, id: &ContainerId, image: Image) -> Result<Trees, Error> {
         let layout = self.layout(id);
         self.blocking(move |inner| {
+            let home =
+                [layout.state.clone(), layout.staged().state].into_iter().find(|dir| dir.exists());
             let image = rootfs::image_dirs(&image, &layout, &inner.protected)?;
             let own = [&layout.staged(), &layout].map(|layout| Layer::Disk.upper(layout));
             let own = own.into_iter().find(|upper| upper.exists());
@@ -41,7 +43,7 @@ impl Embedded {
                 container: container.map_err(Error::os("cannot open the container's files"))?,
                 image: Some(image.map_err(Error::os("cannot open the image's files"))?),
                 mount_points: [&DIRS[..], &FILES, &[MARKER, MTAB]].concat(),
-                home: layout.state,
+                home,
             })
         })
         .await
