@@ -238,7 +238,7 @@ fn backup_of_an_unused_copy_hides_no_late_one() {
         "weft run --rm -v data:/data $IMAGE touch /data/table; weft volume bind data n1",
     )
     .ok();
-    shell(&lab, 2, "weft volume create data; weft volume backup data -o unused").ok();
+    shell(&lab, 2, "weft volume create data; weft --node self volume backup data -o unused").ok();
     let times = lab.host(1).state_dir().join("backups.json");
     std::fs::write(times, r#"{"data": [1000]}"#).unwrap();
     lab.host(2).restart();
