@@ -456,6 +456,7 @@ async fn a_node_that_starts_waits_for_the_revocations() {
     let revoked = Peer { serial: REVOKED.into(), ..members.certificate(Client, "alice") };
     let call = || send(&gate, get("/weft.v1.ClusterService/Info"), 'C', Some(revoked.clone()));
     let session = async {
+        // The clock is paused, so this returns as soon as the call can do nothing but wait.
         tokio::time::sleep(std::time::Duration::from_secs(2)).await;
         known.send_modify(|known| known.confirmed = true);
     };

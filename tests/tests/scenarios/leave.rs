@@ -187,7 +187,8 @@ fn forced_removal_releases_the_addresses_of_an_unreachable_node() {
 #[test]
 fn node_that_joins_again_stays_no_edge_and_is_told_of_its_labels() {
     let lab = Lab::cluster("lost-labels", 1, 1);
-    let (manager, worker) = (lab.host(1), lab.host(2));
+    let manager = lab.host(1);
+    let worker = lab.host(2);
     manager.cli("node update --label-add weft.edge=false --label-add disk=ssd n2").ok();
     worker.cli("cluster leave").ok();
     let join = format!("cluster join --token {} 10.99.0.1:2377", lab.token("worker"));
