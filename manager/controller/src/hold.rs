@@ -69,15 +69,17 @@ pub fn failure<'a>(state: &'a State, step: &'a Service) -> Option<&'a Task> {
     ended.filter(is_last).min_by_key(|task| task.status.since)
 }
 
+/// Returns whether a service makes the same tasks as in a release.
+fn has_same(release: &StackRelease, present: &Service) -> bool {
+    let released = release.services.iter().find(|spec| spec.name == present.spec.name);
+    released.is_some_and(|spec| spec.makes_same_tasks(&present.spec))
+}
+
 /// Returns whether a step has failed, while a service has the spec of a release with an earlier one.
 pub(crate) fn is_of_later_release(state: &State, step: &Service, service: &Service) -> bool {
     let releases = state.stack_releases(stack::name(&service.spec.labels).unwrap_or_default());
     let is_earlier = |release: &StackRelease| {
-        let has_same = |present: &Service| {
-            let released = release.services.iter().find(|spec| spec.name == present.spec.name);
-            released.is_some_and(|spec| spec.makes_same_tasks(&present.spec))
-        };
-        !release.failed && has_same(service) && !has_same(step)
+        !release.failed && has_same(release, service) && !has_same(release, step)
     };
     releases.iter().any(is_earlier) && failure(state, step).is_some()
 }
@@ -114,6 +116,19 @@ pub(crate) fn awaited<'a>(state: &'a State, service: &'a Service) -> Option<&'a 
     let open = steps_of(state, service).filter(|it| !is_complete(state, it) && !is_past(it));
     let step = open.min_by_key(|step| failure(state, step).is_none())?;
     current(state, service).all(|task| task.node.is_none()).then_some(step)
+}
+
+/// Returns the step that a scheduled job waits for, because the last release has changed the job.
+pub(crate) fn awaited_by_schedule<'a>(state: &'a State, job: &'a Service) -> Option<&'a Service> {
+    job.runs?;
+    let (last, earlier) = state.stack_releases(stack::name(&job.spec.labels)?).split_last()?;
+    let serving = earlier.iter().rfind(|release| !release.failed)?;
+    if !has_same(last, job) || has_same(serving, job) {
+        return None;
+    }
+    let open =
+        steps_of(state, job).filter(|step| has_same(last, step) && !is_complete(state, step));
+    open.min_by_key(|step| failure(state, step).is_none())
 }
 
 /// Returns the update or rollback that may replace tasks now.

@@ -119,9 +119,10 @@ impl Incremental {
             }
             let changed = scope.iter().flat_map(|id| [checked, state].map(|it| it.service(*id)));
             if changed.flatten().any(|it| hold::is_step(it)) {
-                scope.extend(
-                    state.services().filter(|it| it.update_in_progress().is_some()).map(|it| it.id),
-                );
+                let may_wait = state.services().filter(|service| {
+                    service.update_in_progress().is_some() || service.runs.is_some()
+                });
+                scope.extend(may_wait.map(|service| service.id));
             }
             if scope.iter().any(|id| checked.service(*id).is_some_and(|service| service.stopped)) {
                 scope.extend(stop::stopping(state).map(|service| service.id));

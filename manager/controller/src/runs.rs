@@ -11,6 +11,7 @@ use weft_model::{
 
 use crate::{
     draft::Draft,
+    hold,
     slots::{is_away, is_current, is_ending},
 };
 
@@ -31,6 +32,9 @@ pub(crate) fn advance(draft: &mut Draft, job: &Service, wanted: &BTreeSet<Slot>)
     if next > now {
         return draft.wake(next);
     }
+    if hold::awaited_by_schedule(draft.state(), job).is_some() && now.since(next) < LATE {
+        return draft.wake(next + LATE);
+    }
     let first = schedule.next(runs.handled.max(now - LATE));
     let recent = iter::successors(first, |time| schedule.next(*time));
     let skip = |due, reason| Command::SkipJob { id, due, reason };
@@ -46,6 +50,9 @@ pub(crate) fn advance(draft: &mut Draft, job: &Service, wanted: &BTreeSet<Slot>)
             skip(due, SkipReason::NoReplicas)
         }
         Some(due) if busy_task(draft.state(), job).is_some() => skip(due, SkipReason::Busy),
+        Some(due) if hold::awaited_by_schedule(draft.state(), job).is_some() => {
+            skip(due, SkipReason::Late)
+        }
         due @ Some(_) => Command::RunJob { id, due },
     });
 }

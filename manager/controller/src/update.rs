@@ -25,6 +25,7 @@ pub(crate) fn run(draft: &mut Draft) {
     for id in draft.services().iter().map(|service| service.id) {
         // The failure of a fellow may have changed the service in this loop.
         let Some(service) = draft.state().service(id).cloned() else { continue };
+        take_back_job(draft, &service);
         let Some(update) = service.update_in_progress().filter(|_| !service.stopped) else {
             continue;
         };
@@ -64,6 +65,25 @@ pub(crate) fn run(draft: &mut Draft) {
             };
             pause(draft, &service, update, &cause);
         }
+    }
+}
+
+/// Returns a scheduled job to its former spec if the migration of its release has failed. It has no
+/// tasks that a pause could keep.
+fn take_back_job(draft: &mut Draft, job: &Service) {
+    let state = draft.state().clone();
+    let step = hold::awaited_by_schedule(&state, job);
+    let Some(failed) = step.and_then(|step| hold::failure(&state, step)) else { return };
+    restore_previous(draft, job);
+    if draft.state().service(job.id).is_some_and(|next| next.spec != job.spec) {
+        let status = UpdateStatus {
+            state: UpdateState::RollbackCompleted,
+            started: draft.now(),
+            completed: Some(draft.now()),
+            message: format!("rollback completed: {} failed: {}", failed.name(), reason(failed)),
+            pause_after: 0,
+        };
+        set_status(draft, job, status);
     }
 }
 
@@ -134,12 +154,11 @@ fn pause(draft: &mut Draft, service: &Service, update: &UpdateStatus, cause: &st
     set_status(draft, service, UpdateStatus { state, message, pause_after: 0, ..update.clone() });
 }
 
-/// Returns false if the former spec cannot be restored, for example because a secret was removed.
-fn roll_back(draft: &mut Draft, service: &Service, cause: &str) -> bool {
+/// Gives a service its previous spec, if that is of another release and still valid.
+fn restore_previous(draft: &mut Draft, service: &Service) {
     // If a manager before 0.5.0 has scaled the service since, the previous spec has the failing release too.
-    let former = service.previous.clone().filter(|previous| {
-        service.release_on_trial().is_some() && !previous.makes_same_tasks(&service.spec)
-    });
+    let former =
+        service.previous.clone().filter(|previous| !previous.makes_same_tasks(&service.spec));
     let before = draft.state().clone();
     if let Some(mut spec) = former.map(|spec| with_present_routes(&before, service, spec))
         && crate::volumes::writers::claim_again(draft.state(), Arc::make_mut(&mut spec)).is_ok()
@@ -148,6 +167,14 @@ fn roll_back(draft: &mut Draft, service: &Service, cause: &str) -> bool {
         crate::hosts::former::carry_over(&before, service, Arc::make_mut(&mut spec));
         let (expect, kind) = (Some(service.meta.version), UpdateKind::Rollback);
         draft.decide(Command::UpdateService { id: service.id, expect, spec, vips, kind });
+    }
+}
+
+/// Returns false if the former spec cannot be restored, for example because a secret was removed.
+fn roll_back(draft: &mut Draft, service: &Service, cause: &str) -> bool {
+    let before = draft.state().clone();
+    if service.release_on_trial().is_some() {
+        restore_previous(draft, service);
     }
     let next =
         draft.state().service(service.id).filter(|it| it.spec_version != service.spec_version);

@@ -38,7 +38,9 @@ impl SkipReason {
     pub fn text(self) -> &'static str {
         match self {
             Self::Busy => "the run before had not ended",
-            Self::Late => "the cluster had no leader for over an hour, or its clock jumped",
+            Self::Late => {
+                "the cluster had no leader for over an hour, its clock jumped, or a migration had not ended"
+            }
             Self::NoReplicas => "the job was scaled to 0",
         }
     }

@@ -140,6 +140,13 @@ fn migration_of_a_release_that_was_taken_back_ends_and_holds_up_nothing() {
             "command": "test ${RELEASE} = 1",
             "deploy": { "mode": "replicated-job", "restart_policy": { "delay": "100ms" } },
         },
+        "dump": {
+            "image": lab.image(),
+            "command": "echo release-${RELEASE}",
+            "depends_on": { "migrate": { "condition": "service_completed_successfully" } },
+            "x-weft-schedule": "@yearly",
+            "deploy": { "mode": "replicated-job" },
+        },
         "web": {
             "image": lab.image(),
             "command": "sleep 100${RELEASE}",
@@ -157,5 +164,7 @@ fn migration_of_a_release_that_was_taken_back_ends_and_holds_up_nothing() {
     assert!(states.matches("Failed").count() == 3 && !states.contains("Running"), "{states}");
     assert!(!states.contains("Ready"), "{states}");
     assert_eq!(sh("RELEASE=2 weft stack deploy -q -c shop.yml shop").code, 1);
+    sh("weft service run -q shop_dump; weft service logs shop_dump").prints(&["release-1"]);
+    sh("weft top").prints(&["shop_dump: rolled back: shop_migrate.1 failed"]);
     sh("RELEASE=1 weft stack deploy -q -c shop.yml shop").ok();
 }

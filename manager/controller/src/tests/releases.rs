@@ -32,7 +32,7 @@ impl World {
         self.state.service_named("s77").unwrap().id
     }
 
-    fn release(&mut self, name: &str) {
+    pub(super) fn release(&mut self, name: &str) {
         let (id, mut spec) =
             (self.job_id(), Arc::clone(&self.state.service_named("s77").unwrap().spec));
         Arc::make_mut(&mut spec).container.env = vec![name.into()];

@@ -8,6 +8,7 @@ use weft_model::{
     object::{JobResult, JobRuns, SkipReason},
     secret::{SecretKind, SecretSpec, SecretUse},
     spec::{Availability, Mode, RestartCondition, Schedule, ServiceSpec},
+    stack,
 };
 
 use super::world::{WEB, World};
@@ -28,6 +29,43 @@ fn hourly() -> World {
 
 fn runs(world: &World) -> JobRuns {
     world.state.service(WEB).unwrap().runs.unwrap()
+}
+
+#[test]
+fn run_of_a_release_waits_for_its_migration() {
+    for (end, expected) in [(TaskState::Complete, "new"), (TaskState::Failed, "old")] {
+        let mut world = World::new(1, "10.0.0.0/24");
+        let in_stack = |spec: &mut ServiceSpec| {
+            spec.labels.insert(stack::NAMESPACE.into(), "shop".into());
+            spec.container.env = vec!["old".into()];
+        };
+        world.other(77, 1, |migration| {
+            in_stack(migration);
+            migration.mode = Mode::ReplicatedJob { completions: 1, max_concurrent: 0 };
+            migration.restart.condition = RestartCondition::None;
+        });
+        world.web(0, |job| {
+            in_stack(job);
+            scheduled("* * * * *")(job);
+            job.labels
+                .insert(stack::DEPENDS_ON.into(), "s77:service_completed_successfully".into());
+        });
+        let record =
+            Command::RecordRelease { stack: "shop".into(), after_failure: false, restores: None };
+        world.apply(record.clone());
+        world.release("new");
+        world.apply(record);
+        world.settle();
+        world.now = world.now + Duration::from_secs(120);
+        world.settle();
+        assert_eq!(world.state.tasks_of(WEB).count(), 0);
+
+        let migration = world.live().remove(0);
+        world.report(migration.node.unwrap(), &migration, end);
+        world.settle();
+        let run = Vec::from_iter(world.state.tasks_of(WEB).flat_map(|task| &task.container.env));
+        assert_eq!(run, [expected]);
+    }
 }
 
 #[test]
