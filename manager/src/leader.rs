@@ -8,6 +8,7 @@ mod decisions;
 mod drain;
 mod faults;
 mod heartbeat;
+mod images;
 mod keys;
 mod members;
 mod plugins;
@@ -68,6 +69,7 @@ async fn lead(core: &Arc<Core>, term: u64) {
     scope.spawn(faults::run(Arc::clone(core)).boxed());
     scope.spawn(keys::run(Arc::clone(core)).boxed());
     scope.spawn(heartbeat::run(Arc::clone(core)).boxed());
+    scope.spawn(images::run(Arc::clone(core)).boxed());
     scope.spawn(members::run(Arc::clone(core)).boxed());
     scope.spawn(plugins::run(Arc::clone(core)).boxed());
     scope.spawn(trials::run(Arc::clone(core)).boxed());

@@ -329,6 +329,7 @@ pub const RULES: &[Rule] = &[
     call("/weft.v1.ImagePeerService/ResolveLocal", Callers::MANAGER, Node),
     call("/weft.v1.ImagePeerService/ListVolumes", Callers::MANAGER, Node),
     call("/weft.v1.ImagePeerService/ListBlobs", Callers::MANAGER, Node),
+    call("/weft.v1.ImagePeerService/Replicate", Callers::MANAGER, Node),
     stream("/weft.v1.ImagePeerService/ReadBlob", Callers::NODE, Node),
     call("/weft.v1.ContainerLayerService/Diff", Callers::API, Named),
     stream("/weft.v1.ContainerLayerService/Export", Callers::API, Named),

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, fmt};
 
 use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
 
 use super::{Field, Invalid};
 
@@ -21,6 +22,14 @@ pub struct ImagePin {
 }
 
 impl ImagePin {
+    /// Returns the key with which a config or layer is searched. It does not reveal the digest, which
+    /// is all that a node needs to read the blob.
+    pub fn blob_key(digest: &str) -> String {
+        let hex =
+            String::from_iter(Sha256::digest(digest).iter().map(|byte| format!("{byte:02x}")));
+        format!("sha256:{hex}")
+    }
+
     pub(super) fn check(&self) -> Result<(), Invalid> {
         let count = self.platforms.len();
         if !(1..=PLATFORMS_MAX).contains(&count) {

@@ -101,6 +101,16 @@ impl ImagePeerService for ImagePeerApi {
         Ok(Response::new(v1::ListBlobsResponse { blobs }))
     }
 
+    async fn replicate(
+        &self,
+        request: Request<v1::ReplicateImageRequest>,
+    ) -> Reply<v1::ReplicateImageResponse> {
+        let invalid = |error: DigestError| Status::invalid_argument(error.to_string());
+        let image = request.get_ref().image_id.parse().map_err(invalid)?;
+        self.0.replicate(image).await.map_err(image_status)?;
+        Ok(Response::new(v1::ReplicateImageResponse {}))
+    }
+
     async fn read_blob(
         &self,
         request: Request<v1::ReadBlobRequest>,

@@ -8,7 +8,7 @@ use tokio::{sync::watch, time::timeout};
 use tonic::{Status, transport::Channel};
 use weft_identity::LiveIdentity;
 use weft_image::{digest::Digest, registry::MAX_CONFIG};
-use weft_model::TaskId;
+use weft_model::{TaskId, spec::ImagePin};
 use weft_proto::v1::{
     self, image_directory_service_client::ImageDirectoryServiceClient as Directory,
     image_peer_service_client::ImagePeerServiceClient,
@@ -23,10 +23,8 @@ const LAYER_WAIT: Duration = Duration::from_secs(15 * 60);
 /// Maximum time for a peer to get a config itself, or to send the next part of a blob.
 const PART_WAIT: Duration = Duration::from_secs(60);
 
-/// Returns the key with which a blob is searched. It does not reveal the digest, which is all that
-/// a node needs to read the blob.
 pub(crate) fn blob_key(digest: &Digest) -> String {
-    Digest::of(digest.to_string().as_bytes()).to_string()
+    ImagePin::blob_key(&digest.to_string())
 }
 
 pub(crate) struct Cluster {

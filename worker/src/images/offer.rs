@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt as _};
+use tonic::Status;
 use weft_image::{
     config::ImageConfig,
     digest::Digest,
@@ -38,6 +39,18 @@ impl Images {
             self.adding(commit).await?;
         }
         Ok(missing)
+    }
+
+    /// Copies an image from the nodes that have it.
+    pub(crate) async fn replicate(&self, image: Digest) -> Result<(), Error> {
+        let lacking = || Error::from(Status::not_found("no reachable node has the whole image"));
+        for peer in self.cluster().ok_or_else(lacking)?.search(&[image]).await? {
+            let Ok(config) = peer.config(image).await else { continue };
+            if self.offer(config.into(), Vec::new(), true).await?.is_empty() {
+                return Ok(());
+            }
+        }
+        Err(lacking())
     }
 
     /// Fails only if the disk is full, because the client can send what other nodes do not.

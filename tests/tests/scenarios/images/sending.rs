@@ -189,6 +189,19 @@ fn sent_image_takes_layers_from_nodes_and_survives_the_first() {
 }
 
 #[test]
+fn image_without_a_registry_outlives_the_nodes_that_had_it() {
+    let lab = cluster("send-drained", 1, 2);
+    let id = load(&lab, lab.host(3), "app:1", 2);
+    lab.host(1).cli("service create -d --name app --replicas 0 app:1 sleep 1000").ok();
+    lab.host(1).cli("node update --availability drain n3").ok();
+    for holder in [1, 2] {
+        shows(lab.host(holder), &["images", "-aq", "--no-trunc"], &id);
+    }
+    lab.host(3).kill9();
+    lab.host(1).cli("service scale app=1").ok();
+}
+
+#[test]
 fn archives_are_sent_or_refused() {
     let lab = Lab::new("send-archives", 2);
     start(lab.host(1));
