@@ -19,6 +19,7 @@ pub fn cluster() -> Cluster {
         root_rotation: None,
         former_roots: Vec::new(),
         founded: crate::schema::LEVEL,
+        former_backups: Default::default(),
     }
 }
 

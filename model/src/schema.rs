@@ -110,6 +110,8 @@ const ADVISORY: &[(&str, &str)] = &[
     ("EndpointItem", "has_node_name"),
     // In the log, but only a default depends on it.
     ("Cluster", "founded"),
+    // In snapshots, but only a warning depends on it.
+    ("Cluster", "former_backups"),
     // In the log, as a part of a node's description.
     ("BrokenPath", "lossy"),
 ];

@@ -5,6 +5,7 @@
 
 mod address;
 mod affinity;
+mod backups;
 mod client;
 mod clock;
 mod cluster;

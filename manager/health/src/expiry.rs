@@ -62,17 +62,8 @@ fn ending(
 }
 
 fn backups(state: &State, now: Time) -> impl Iterator<Item = Problem> {
-    // A volume may have moved, and any manager may have saved the state.
-    let mut all = BTreeMap::<&str, BTreeSet<Time>>::new();
-    for node in state.nodes() {
-        for (name, times) in &node.description.health.backups {
-            // Later backups are of a copy that no task uses.
-            let left = state.binding(name).filter(|binding| binding.node != node.id);
-            let is_live = |time: &&Time| left.is_none_or(|binding| **time <= binding.meta.updated);
-            all.entry(name).or_default().extend(times.iter().filter(is_live));
-        }
-    }
-    all.into_iter().filter_map(move |(name, times)| {
+    state.backups().into_iter().filter_map(move |(name, times)| {
+        let name = name.as_str();
         let severity = lateness(&times, now)?;
         let (what, hint) = if name == NodeHealth::CLUSTER_STATE {
             ("the cluster".to_owned(), "weft cluster backup".to_owned())

@@ -22,5 +22,6 @@ pub fn new_cluster(id: ClusterId, authority: &Authority, spec: ClusterSpec, now:
         root_rotation: None,
         former_roots: Vec::new(),
         founded: weft_model::schema::LEVEL,
+        former_backups: Default::default(),
     }
 }

@@ -1,6 +1,11 @@
 //! The cluster's settings and join tokens.
 
-use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    sync::Arc,
+    time::Duration,
+};
 
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
@@ -189,4 +194,7 @@ pub struct Cluster {
     /// Level of the release that has created the cluster; 0 for all before 0.5.0.
     #[serde(default, skip_serializing_if = "is_default")]
     pub founded: crate::schema::Level,
+    /// Times of the backups that removed nodes have made, which are still expected.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub former_backups: BTreeMap<String, BTreeSet<Time>>,
 }

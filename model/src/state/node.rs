@@ -55,7 +55,10 @@ impl State {
 
     /// Rejects an address that another node uses: two nodes with one VTEP would get each other's
     /// frames.
-    fn check_addresses(&self, id: NodeId, new: &NodeDescription) -> Result<(), Rejected> {
+    ///
+    /// # Errors
+    /// [`Rejected::Forbidden`], with the name of the other node.
+    pub fn check_addresses(&self, id: NodeId, new: &NodeDescription) -> Result<(), Rejected> {
         let other = self.nodes_at(new).into_iter().find(|node| node.id != id);
         other.map_or(Ok(()), |other| {
             Err(Rejected::Forbidden {
@@ -236,6 +239,7 @@ impl State {
     /// Removes a node that may still run tasks: its addresses stay reserved.
     fn remove_unconfirmed(&mut self, id: NodeId) {
         let Some(node) = self.node(id).cloned() else { return };
+        self.keep_backups(id);
         self.nodes.remove_mut(&id);
         let tasks: Vec<_> = self.tasks_on(id).map(|task| task.id).collect();
         tasks.into_iter().for_each(|task| self.orphan(task));
@@ -279,6 +283,7 @@ impl State {
     fn delete_node(&mut self, id: NodeId) {
         self.orphan_tasks(id);
         self.free_externals_of(id);
+        self.keep_backups(id);
         self.nodes.remove_mut(&id);
         self.removed.remove_mut(&id);
     }

@@ -363,6 +363,7 @@ async fn create_cluster(site: &Site, manager: &Manager) -> Result<(), String> {
         root_rotation: None,
         former_roots: Vec::new(),
         founded: 0,
+        former_backups: Default::default(),
     };
     let (first, own) = (new_node(site.id), address(site.id).to_string());
     manager.found(own, cluster, first).await.map_err(|error| format!("{error:?}"))?;

@@ -248,3 +248,16 @@ fn backup_of_an_unused_copy_hides_no_late_one() {
         shell(&lab, 1, "weft top").has("the last backup of volume data")
     });
 }
+
+#[test]
+fn backups_of_a_removed_node_are_still_expected() {
+    let lab = Lab::cluster("former-backups", 1, 1);
+    let times = lab.host(2).state_dir().join("backups.json");
+    std::fs::write(times, r#"{"(cluster)": [1000]}"#).unwrap();
+    lab.host(2).restart();
+    let late = "the last backup of the cluster";
+    weft_tests::eventually("the node has reported", weft_tests::TIMEOUT, || {
+        shell(&lab, 1, "weft top").has(late)
+    });
+    shell(&lab, 1, "weft node rm --force n2; weft top").prints(&[late]);
+}
