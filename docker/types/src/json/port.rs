@@ -49,13 +49,7 @@ impl PortConfig {
         }
     }
 
-    /// A port inherits Weft's own settings from its entry in `before`: one that is bound to an
-    /// address must not become public.
-    pub(crate) fn into_proto(
-        self,
-        before: &mut Vec<v1::ServicePort>,
-        report: &mut Report,
-    ) -> v1::ServicePort {
+    pub(crate) fn into_proto(self, report: &mut Report) -> v1::ServicePort {
         let Self {
             protocol,
             target_port,
@@ -69,18 +63,6 @@ impl PortConfig {
         } = self;
         let protocol =
             if protocol.is_empty() { "tcp".into() } else { protocol.to_ascii_lowercase() };
-        let same = before.iter().position(|old| {
-            (&old.protocol, old.target_port, old.published_port)
-                == (&protocol, target_port, published_port)
-        });
-        // The client cannot see the address of the port, and must not open it by a new target.
-        let same = same.or_else(|| {
-            before.iter().position(|old| {
-                published_port != 0
-                    && (&old.protocol, old.published_port) == (&protocol, published_port)
-            })
-        });
-        let old = same.map(|index| before.remove(index)).unwrap_or_default();
         let modes = [("ingress", PublishMode::Ingress), ("host", PublishMode::Host)];
         v1::ServicePort {
             protocol,
@@ -88,11 +70,31 @@ impl PortConfig {
             published_port,
             mode: report.choice("PublishMode", &mode, &modes).into(),
             name,
-            host_ip: old.host_ip,
-            proxy_protocol: old.proxy_protocol,
-            local: old.local,
-            affinity: old.affinity,
+            ..Default::default()
         }
+    }
+}
+
+/// Gives ports Weft's own settings from the entries in `before` that they replace. Docker's clients
+/// cannot see the address of a port, and must not open it by a new target or published number.
+pub(crate) fn inherit(ports: &mut [v1::ServicePort], mut before: Vec<v1::ServicePort>) {
+    let best_first: [fn(&v1::ServicePort, &v1::ServicePort) -> bool; 3] = [
+        |old, new| (old.target_port, old.published_port) == (new.target_port, new.published_port),
+        |old, new| new.published_port != 0 && old.published_port == new.published_port,
+        |old, new| old.target_port == new.target_port,
+    ];
+    let mut open = Vec::from_iter(ports);
+    for replaces in best_first {
+        open.retain_mut(|new| {
+            let same =
+                before.iter().position(|old| old.protocol == new.protocol && replaces(old, new));
+            let Some(old) = same.map(|index| before.remove(index)) else { return true };
+            new.host_ip = old.host_ip;
+            new.proxy_protocol = old.proxy_protocol;
+            new.local = old.local;
+            new.affinity = old.affinity;
+            false
+        });
     }
 }
 
@@ -119,4 +121,28 @@ fn range_text(first: &v1::ServicePort, count: usize) -> String {
     };
     let (published, target) = (span(first.published_port), span(first.target_port));
     format!("{address}:{published}->{target}/{}", first.protocol)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn port_inherits_from_the_one_that_it_replaces() {
+        let port = |published_port, target_port| v1::ServicePort {
+            published_port,
+            target_port,
+            ..Default::default()
+        };
+        let before = vec![v1::ServicePort { host_ip: "::1".into(), ..port(7001, 80) }];
+        for (mut ports, expected) in [
+            (vec![port(7001, 81)], vec!["::1"]),
+            (vec![port(7002, 80)], vec!["::1"]),
+            (vec![port(7002, 80), port(7001, 80)], vec!["", "::1"]),
+            (vec![port(7002, 81)], vec![""]),
+        ] {
+            inherit(&mut ports, before.clone());
+            assert_eq!(Vec::from_iter(ports.iter().map(|port| &port.host_ip)), expected);
+        }
+    }
 }

@@ -256,9 +256,9 @@ impl EndpointSpec {
         let Self { mode, ports, drain_timeout: _, named_ports: _, prefer_near: _ } = self;
         let modes = [EndpointMode::Vip, EndpointMode::Dnsrr].map(|it| (endpoint_mode(it), it));
         spec.set_endpoint_mode(report.choice("Mode", &mode, &modes));
-        let mut before = std::mem::take(&mut spec.ports);
-        spec.ports =
-            report.list("Ports", ports, |port, report| port.into_proto(&mut before, report));
+        let before = std::mem::take(&mut spec.ports);
+        spec.ports = report.list("Ports", ports, PortConfig::into_proto);
+        super::port::inherit(&mut spec.ports, before);
     }
 }
 

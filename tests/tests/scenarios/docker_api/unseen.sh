@@ -13,7 +13,7 @@ settings() {
 before=$(settings)
 [ "$(wc -l <<<"$before")" -ge 5 ]
 for command in 'scale -d web=2' 'update -d --env-add A=1 web' 'update -d --publish-rm 80 --publish-add 7001:81 web' \
-  'rollback -d web'; do
+  'update -d --publish-rm 81 --publish-add 7002:81 web' 'rollback -d web'; do
   # shellcheck disable=SC2086 # the words of the command
   docker service $command
   diff <(echo "$before") <(settings)
