@@ -14,6 +14,7 @@ use weft_docker_types::{
     json::{
         network::Network,
         node::Node,
+        port::PortConfig,
         secret::{Secret, SecretSpec},
         service::Service,
         service_spec::ServiceSpec,
@@ -30,7 +31,7 @@ const BRIDGE: &str = "bridge";
 /// Driver option that Swarm sets itself.
 const VNI_OPTION: &str = "com.docker.network.driver.overlay.vxlanid_list";
 
-/// The answers to `GET /services`, `/networks`, `/secrets`, `/configs` and `/nodes`.
+/// The answers to `GET /services`, `/networks`, `/secrets`, `/configs`, `/nodes`, `/tasks` and `/volumes`.
 #[derive(Default)]
 pub struct Swarm {
     /// Each service with the settings that no field has taken, by their paths.
@@ -39,10 +40,32 @@ pub struct Swarm {
     pub secrets: Vec<Secret>,
     pub configs: Vec<Secret>,
     pub nodes: Vec<Node>,
+    /// The ports of each service by its ID, with the numbers that Swarm has chosen.
+    pub published: BTreeMap<String, Vec<PortConfig>>,
+    pub tasks: Vec<Value>,
+    /// The volumes of the node that has answered.
+    pub volumes: Vec<Value>,
+}
+
+impl Swarm {
+    /// Returns whether a service has done its work, and Swarm would not start it again.
+    fn has_ended(&self, service: &Service) -> bool {
+        let tasks = || self.tasks.iter().filter(|task| task["ServiceID"] == service.id);
+        tasks().all(|task| task["DesiredState"] == "shutdown")
+            && tasks().any(|task| task["Status"]["State"] == "complete")
+    }
+
+    /// Returns whether a volume is more than a plain directory of its node.
+    fn has_options(&self, name: &str) -> bool {
+        self.volumes.iter().filter(|volume| volume["Name"] == name).any(|volume| {
+            volume["Driver"] != "local"
+                || volume["Options"].as_object().is_some_and(|options| !options.is_empty())
+        })
+    }
 }
 
 pub struct Options<'a> {
-    /// Stacks and services to convert, with what they use; empty: everything but jobs.
+    /// Stacks and services to convert, with what they use; empty: all but jobs and ended services.
     pub only: &'a [String],
     /// Added to each published port.
     pub port_offset: u16,
@@ -69,15 +92,17 @@ pub struct Export {
 pub fn export<'a>(swarm: &Swarm, options: &Options<'a>) -> Result<Export, &'a str> {
     let matches =
         |spec: &ServiceSpec, name: &str| spec.name == name || stack_of(&spec.labels) == name;
-    let specs = || swarm.services.iter().map(|(service, unread)| (&service.spec, unread));
-    if let Some(name) = options.only.iter().find(|name| !specs().any(|it| matches(it.0, name))) {
+    let specs = || swarm.services.iter().map(|(service, _)| &service.spec);
+    if let Some(name) = options.only.iter().find(|name| !specs().any(|spec| matches(spec, name))) {
         return Err(name);
     }
     let mut writer = Writer { swarm, options, files: BTreeMap::new(), export: Export::default() };
     let everything = options.only.is_empty();
-    specs()
-        .filter(|(spec, _)| everything || options.only.iter().any(|name| matches(spec, name)))
-        .for_each(|(spec, unread)| writer.service(spec, unread));
+    for (service, unread) in &swarm.services {
+        if everything || options.only.iter().any(|name| matches(&service.spec, name)) {
+            writer.service(service, unread);
+        }
+    }
     if everything {
         writer.unused_objects();
     }

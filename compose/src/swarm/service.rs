@@ -11,6 +11,7 @@ use weft_docker_types::json::{
     process::{HealthConfig, Ulimit},
     rollout::UpdateConfig,
     secret::File,
+    service::Service,
     service_spec::ServiceSpec,
     task_spec::{Limits, RestartPolicy},
 };
@@ -23,10 +24,16 @@ use super::{
 
 impl Writer<'_> {
     /// `unread` are the settings that Docker's objects in Weft have no field for.
-    pub(super) fn service(&mut self, original: &ServiceSpec, unread: &[(String, Value)]) {
+    pub(super) fn service(&mut self, service: &Service, unread: &[(String, Value)]) {
+        let original = &service.spec;
         let (name, mode) = (original.name.as_str(), original.mode.word());
-        if mode.ends_with("job") && !self.options.only.iter().any(|only| only == name) {
+        let is_named = self.options.only.iter().any(|only| only == name);
+        if mode.ends_with("job") && !is_named {
             let why = "the job would run again; name it to import it";
+            return self.warn(format!("service {name}: left out, because {why}"));
+        }
+        if self.swarm.has_ended(service) && !is_named {
+            let why = "it has ended, and would run again; name it to import it";
             return self.warn(format!("service {name}: left out, because {why}"));
         }
         let stack = stack_of(&original.labels);
@@ -47,13 +54,8 @@ impl Writer<'_> {
         let log = spec.template.log.take().unwrap_or_default();
         set(&mut entry, "logging/driver", log.name.into());
         set(&mut entry, "logging/options", json!(log.options));
-        for port in spec.endpoint.ports.iter().filter(|port| port.published_port == 0) {
-            self.warn(format!(
-                "service {name}: Swarm has chosen the published port for {}, and Weft may choose another; \
-                 to keep it, publish it with its number",
-                port.target_port
-            ));
-        }
+        let published = self.swarm.published.get(&service.id).map_or(&[][..], Vec::as_slice);
+        take_chosen_numbers(&mut spec.endpoint.ports, published);
         set(&mut entry, "ports", spec.endpoint.ports.iter_mut().map(|it| self.port(it)).collect());
         let networks = spec.template.networks.take().unwrap_or_default();
         for attachment in take(&mut spec.networks).into_iter().chain(networks) {
@@ -206,7 +208,15 @@ impl Writer<'_> {
             volume["external"] = true.into();
         }
         volume["name"] = name.into();
-        if volume["driver_opts"].is_null() {
+        if volume["driver_opts"].is_null()
+            && volume["driver"].is_null()
+            && self.swarm.has_options(name)
+        {
+            self.warn(format!(
+                "volume {name}: has a driver or options that its service does not name; \
+                 create it with the same ones on each node"
+            ));
+        } else if volume["driver_opts"].is_null() {
             self.warn(format!("volume {name}: its data is not copied"));
         }
         // One service may have the options, and others only the name.
@@ -263,6 +273,25 @@ impl Writer<'_> {
             is_id.then(|| format!("node.hostname{operator}{}", node.description.hostname))
         });
         by_name.unwrap_or(constraint)
+    }
+}
+
+/// Gives ports without a published number the one that Swarm has chosen, which clients know.
+fn take_chosen_numbers(ports: &mut [PortConfig], published: &[PortConfig]) {
+    let is_given = |chosen: &&PortConfig| {
+        ports.iter().any(|port| {
+            (&port.protocol, port.published_port) == (&chosen.protocol, chosen.published_port)
+        })
+    };
+    let mut chosen = Vec::from_iter(published.iter().filter(|port| !is_given(port)));
+    for port in ports.iter_mut().filter(|port| port.published_port == 0) {
+        let same = chosen.iter().position(|other| {
+            (&other.protocol, other.target_port, &other.mode)
+                == (&port.protocol, port.target_port, &port.mode)
+        });
+        if let Some(index) = same {
+            port.published_port = chosen.remove(index).published_port;
+        }
     }
 }
 

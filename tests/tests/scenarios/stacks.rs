@@ -124,6 +124,39 @@ fn odd_swarm(lab: &Lab) -> String {
     serve_swarm(lab, "odd.sock", json!({"/services": services, "/networks/b1": bridge}))
 }
 
+#[test]
+fn import_reads_what_the_specs_of_a_swarm_lack() {
+    let lab = Lab::cluster("import-status", 1, 0);
+    let port = json!({"Protocol": "tcp", "TargetPort": 80, "PublishMode": "ingress"});
+    let mut chosen = port.clone();
+    chosen["PublishedPort"] = 30007.into();
+    let mounts = json!([{"Type": "volume", "Source": "files", "Target": "/files"}]);
+    let template = json!({"ContainerSpec": {"Image": lab.image(), "Mounts": mounts}});
+    let answers = json!({
+        "/services": [
+            {"ID": "s1", "Spec": {"Name": "seed", "TaskTemplate": template}},
+            {
+                "ID": "s2",
+                "Spec": {"Name": "web", "TaskTemplate": template, "EndpointSpec": {"Ports": [port]}},
+                "Endpoint": {"Ports": [chosen]},
+            },
+        ],
+        "/tasks": [
+            {"ServiceID": "s1", "DesiredState": "shutdown", "Status": {"State": "complete"}},
+            {"ServiceID": "s2", "DesiredState": "shutdown", "Status": {"State": "complete"}},
+            {"ServiceID": "s2", "DesiredState": "running", "Status": {"State": "running"}},
+        ],
+        "/volumes": {"Volumes": [{"Name": "files", "Driver": "local", "Options": {"type": "nfs"}}]},
+    });
+    let socket = serve_swarm(&lab, "docker.sock", answers);
+    let printed = lab.host(1).weft(&["import", "swarm", "--from", &socket]);
+    assert!(printed.ok().contains("30007") && !printed.ok().contains("seed"), "{printed}");
+    for warning in ["service seed: left out", "volume files: has a driver or options"] {
+        assert!(printed.stderr.contains(warning), "{warning}: {printed}");
+    }
+    lab.host(1).weft(&["import", "swarm", "--from", &socket, "seed"]).prints(&["seed:"]);
+}
+
 fn serve_swarm(lab: &Lab, socket: &str, answers: Value) -> String {
     let path = lab.dir().join(socket);
     let listener = UnixListener::bind(&path).expect("the lab's directory can be written");

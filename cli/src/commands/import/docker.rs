@@ -39,8 +39,17 @@ pub(super) async fn read(uri: &str) -> Result<Swarm> {
             Err(failed(format!("GET {path}: {status}: {message}")))
         }
     };
+    let services = list("/services").await?;
+    let published = services.iter().filter_map(|service| {
+        let ports = service["Endpoint"]["Ports"].as_array()?;
+        Some((service["ID"].as_str()?.to_owned(), all(ports.clone())))
+    });
+    let (_, volumes) = fetch("/volumes").await?;
     let mut swarm = Swarm {
-        services: list("/services").await?.into_iter().map(answer).collect(),
+        published: published.collect(),
+        tasks: list("/tasks").await?,
+        volumes: volumes.unwrap_or_default()["Volumes"].as_array().cloned().unwrap_or_default(),
+        services: services.into_iter().map(answer).collect(),
         networks: all(list("/networks").await?),
         secrets: all(list("/secrets").await?),
         configs: all(list("/configs").await?),

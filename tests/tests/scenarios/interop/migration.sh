@@ -53,14 +53,17 @@ prints orders fetch 10.99.0.2:8080/data/seed
 weft stack rm shop
 for node in n1 n2; do weft node update --availability pause $node; done
 weft import swarm --apply --secrets secrets --detach
+for node in n1 n2; do
+  $node "$WEFT" volume rm -f shop_data
+  $node "$WEFT" volume create shop_data
+done
+weft volume bind shop_data n2
 for node in n2 n1; do
   docker node update --availability drain $node
   eventually prints '' $node docker ps -q
   kill "$($node cat /run/docker.pid)"
   eventually $node test ! -e /run/docker.pid
   for volume in $($node find /var/lib/docker/volumes -name 'shop_*' -printf '%f '); do
-    $node "$WEFT" volume rm -f "$volume"
-    $node "$WEFT" volume create "$volume"
     $node cp -a "/var/lib/docker/volumes/$volume/_data/." "$($node "$WEFT" volume inspect -f '{{.Mountpoint}}' "$volume")"
   done
   weft node update --availability active $node
