@@ -1,6 +1,7 @@
 //! Finds and announces public addresses: those by which other nodes know a machine behind address
 //! translation.
 
+mod clash;
 mod name;
 mod paths;
 mod reflect;
@@ -18,6 +19,7 @@ use weft_model::NodeId;
 
 use crate::node::{Joined, Node};
 
+pub use clash::placeholder;
 pub use name::PublicName;
 pub use reflect::keeps_majority;
 pub use service::AddressApi;
@@ -28,6 +30,7 @@ const ANSWER: Duration = Duration::from_secs(3);
 /// Keeps the paths to other nodes and this node's public address up to date, while it is a member.
 pub async fn run(node: Weak<Node>, joined: Arc<Joined>) {
     tokio::join!(
+        clash::run(&node, &joined),
         paths::run(&node, &joined),
         reflect::run(&node, &joined),
         name::run(&node, &joined)

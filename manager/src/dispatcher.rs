@@ -52,6 +52,9 @@ pub enum SessionEnd {
     /// The worker does not read its messages.
     #[error("the worker has not read its messages for {waited:?}")]
     Lagging { waited: Duration },
+    /// Another node has one of the worker's addresses, and cannot be moved aside.
+    #[error(transparent)]
+    AddressTaken(Rejected),
     /// The state rejected the worker's description.
     #[error(transparent)]
     Refused(Rejected),

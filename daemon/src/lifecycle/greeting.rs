@@ -3,7 +3,7 @@
 
 use std::{
     convert::Infallible,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    net::{IpAddr, SocketAddr},
     time::Duration,
 };
 
@@ -24,6 +24,7 @@ use super::deadline::with_deadline;
 use crate::{
     addresses::{OwnAddresses, source_towards},
     membership::Closure,
+    public::placeholder,
 };
 
 /// Pause after a connection could not be accepted.
@@ -270,18 +271,4 @@ fn settle(own: &mut OwnAddresses, greeting: &GreetResponse) -> Result<Option<Str
         "this node is {place}, and needs no open port; services on unencrypted overlay networks \
          get no tasks here{reach}: create networks with --opt encrypted"
     )))
-}
-
-/// Returns an address that no machine has, for a node that has no public address and whose private
-/// one another node uses: from the reserved block of IPv4 (RFC 1112, section 4), or the
-/// discard-only block of IPv6 (RFC 6666). The leader draws on the other half of each.
-fn placeholder(local: SocketAddr) -> SocketAddr {
-    let ip: IpAddr = match local {
-        SocketAddr::V4(_) => Ipv4Addr::from(0xf800_0000 | (rand::random::<u32>() >> 6)).into(),
-        SocketAddr::V6(_) => {
-            Ipv6Addr::from((0x100_u128 << 112) | (1 << 63) | u128::from(rand::random::<u64>()))
-                .into()
-        }
-    };
-    SocketAddr::new(ip, local.port())
 }

@@ -112,14 +112,27 @@ pub async fn join(node: &Arc<Node>, request: JoinRequest) -> Result<JoinResponse
     if let Some(greeting) = &greeting {
         notes.extend(contact.conclude(&mut own, greeting).await?);
     }
-    let ask = IssueCertificateRequest {
+    let mut ask = IssueCertificateRequest {
         token: token.to_string(),
         csr,
         description: Some(convert::node::description(&describe(node, &own)?)),
         availability: request.availability,
         request_id: format!("join-{:032x}", rand::random::<u128>()),
     };
-    let issued = request_certificate(&mut client, &remote, ask).await?;
+    let mut issued = request_certificate(&mut client, &remote, ask.clone()).await;
+    // A node in another network may have joined with the same private address since the greeting.
+    if issued.as_ref().is_err_and(|status| status.code() == Code::FailedPrecondition)
+        && own.public.address.is_none()
+        && let Some(greeting) = contact.greet(&own, &listener, node.machine().to_owned()).await?
+    {
+        contact.conclude(&mut own, &greeting).await?;
+        if own.public.address.is_some() {
+            ask.description = Some(convert::node::description(&describe(node, &own)?));
+            ask.request_id += "-again";
+            issued = request_certificate(&mut client, &remote, ask).await;
+        }
+    }
+    let issued = issued?;
     let identity = Identity::from_pem(&issued.certificate, &key.pem(), &root)
         .map_err(|error| failed("the issued certificate is invalid", &error))?;
     let member =

@@ -13,7 +13,11 @@ use weft_model::{
     spec::{NodeSpec, Role},
 };
 use weft_proto::{
-    convert::status::{copy, hinted, not_member, refused},
+    convert::{
+        details::with_reason,
+        reason::Reason,
+        status::{copy, hinted, not_member, refused},
+    },
     v1::{
         AttachForeignRequest, AttachForeignResponse, DetachForeignRequest, DetachForeignResponse,
         ForeignReadyRequest, ForeignReadyResponse, GetNetworkRequest, GetNetworkResponse,
@@ -260,6 +264,11 @@ fn status_of(end: &SessionEnd) -> Option<Status> {
         SessionEnd::Copy { .. } => copy(end.to_string()),
         SessionEnd::NotMember { .. } => not_member(end.to_string()),
         SessionEnd::Lagging { .. } => Status::resource_exhausted(end.to_string()),
+        SessionEnd::AddressTaken(rejected) => {
+            let status =
+                hinted(Code::FailedPrecondition, end.to_string(), rejected.hint().as_deref());
+            with_reason(status, Reason::AddressInUse)
+        }
         SessionEnd::Refused(rejected) => refused(rejected),
         SessionEnd::Store(error) => write_failed(error),
         SessionEnd::LeadershipLost | SessionEnd::Stopped => Status::unavailable(end.to_string()),

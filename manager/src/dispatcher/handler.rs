@@ -233,6 +233,10 @@ impl<L: StateStore> Session<'_, L> {
         let raft_incarnation = hello.raft_incarnation.filter(|_| is_new);
         let message = "connected".to_owned();
         let mut commands = displacements(&state, id, &hello.description);
+        let others = state.nodes_at(&hello.description).into_iter().filter(|other| other.id != id);
+        if others.count() > commands.len() {
+            state.check_addresses(id, &hello.description).map_err(SessionEnd::AddressTaken)?;
+        }
         drop(state);
         commands.extend([
             Command::DescribeNode { id, description: hello.description, raft_incarnation },

@@ -56,7 +56,7 @@ reasons! {
     InvalidToken = "INVALID_TOKEN",
     /// The cluster does not have the root certificate that the join token names.
     OtherRoot = "OTHER_ROOT",
-    /// Another program listens on the cluster port.
+    /// Another program listens on the cluster port, or another node has the address of a session.
     AddressInUse = "ADDRESS_IN_USE",
     RevisionNotKept = "REVISION_NOT_KEPT",
     RevisionInFuture = "REVISION_IN_FUTURE",

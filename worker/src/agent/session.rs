@@ -50,11 +50,13 @@ pub struct Ended {
     pub removed: bool,
     /// Whether the managers reported that another host uses this node's identity.
     pub copy: bool,
+    /// Whether the managers reported that another node has this one's address.
+    pub address_taken: bool,
 }
 
 impl From<String> for Ended {
     fn from(why: String) -> Self {
-        Self { why, removed: false, copy: false }
+        Self { why, removed: false, copy: false, address_taken: false }
     }
 }
 
@@ -119,6 +121,7 @@ impl<D: Dial> Session<D> {
                 session_status.error = ended.why;
                 session_status.removed |= ended.removed;
                 session_status.copy |= ended.copy;
+                session_status.address_taken = ended.address_taken;
                 session_status.lost.get_or_insert_with(Instant::now);
             });
             if began.elapsed() > BACK_OFF.1 {
@@ -223,6 +226,7 @@ impl<D: Dial> Session<D> {
                     session_status.error.clear();
                     session_status.removed = false;
                     session_status.copy = false;
+                    session_status.address_taken = false;
                     session_status.lost = None;
                     session_status.role = Some(role);
                     session_status.seen_from = seen_from.or(session_status.seen_from);

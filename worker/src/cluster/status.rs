@@ -17,6 +17,8 @@ pub struct SessionStatus {
     pub removed: bool,
     /// Whether this host has a copy of another node's state directory.
     pub copy: bool,
+    /// Whether the last session was refused because another node has this one's address.
+    pub address_taken: bool,
     /// Whether this node is a locked manager, which has no access to its certificate.
     pub locked: bool,
     /// Source address of this node's connections, as seen by the manager of the last session.

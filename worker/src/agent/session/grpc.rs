@@ -59,5 +59,7 @@ fn ended(manager: SocketAddr, status: &tonic::Status) -> Ended {
     let why = format!("manager {manager}: {}", cause.as_deref().unwrap_or(status.message()));
     let (removed, copy) =
         (convert::status::is_not_member(status), convert::status::is_copy(status));
-    Ended { why, removed, copy }
+    let address_taken =
+        convert::details::reason_of(status) == Some(convert::reason::Reason::AddressInUse);
+    Ended { why, removed, copy, address_taken }
 }
