@@ -87,7 +87,7 @@ impl Lab {
 
     /// Sets the variables with which a command finds this lab.
     pub(crate) fn name_in(&self, command: &mut Command) {
-        command.env("WEFT_LAB", &self.name).env_remove("WEFT_CONTEXT");
+        command.env("WEFT_LAB", &self.name).env_remove("WEFT_CONTEXT").env_remove("WEFT_KEY");
         command.envs(self.dir().parent().map(|parent| (PARENT_VARIABLE, parent)));
     }
 

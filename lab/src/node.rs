@@ -199,7 +199,7 @@ impl Node<'_> {
     /// Returns a command of the client on the machine, which is connected to the node's daemon.
     pub(crate) fn client(&self) -> Command {
         let mut command = Command::new(self.lab.helper.path());
-        command.args(["--host", &self.uri()]);
+        command.args(["--host", &self.uri()]).env_remove("WEFT_KEY");
         command
     }
 

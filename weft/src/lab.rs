@@ -169,10 +169,14 @@ fn name(args: &LabArgs) -> Result<String> {
     }
     let path = path(args);
     let origin = Some(std::path::absolute(&path)?);
+    let mut started = Vec::new();
     for name in Directory::names().map_err(failed)? {
         if Directory::find(&name).map_err(failed)?.and_then(|it| noted(&it, ORIGIN)) == origin {
-            return Ok(name);
+            started.push(name);
         }
+    }
+    if !started.is_empty() {
+        return choose(&path, &started);
     }
     let named = if args.file.is_some() || path.exists() {
         check::name(&path).map_err(|error| error.or_hint("name the lab with --name"))?
@@ -184,6 +188,25 @@ fn name(args: &LabArgs) -> Result<String> {
         check_origin(&name, &path, &format!("to act on that lab, add --name {name}"))?;
     }
     Ok(name)
+}
+
+/// Returns the lab that is meant, given those that a file has started.
+fn choose(path: &Path, started: &[String]) -> Result<String> {
+    let named = check::name(path).ok().flatten();
+    let named =
+        named.filter(|name| started.contains(name) || check::is_named_by_variable(path, name));
+    match (named, started) {
+        (Some(name), _) => {
+            check_origin(&name, path, &format!("to act on that lab, add --name {name}"))?;
+            Ok(name)
+        }
+        (None, [only]) => Ok(only.clone()),
+        (None, _) => {
+            let why = format!("it has started several labs: {}", started.join(", "));
+            Err(CliError::refused(path.display().to_string(), why)
+                .or_hint("choose one with --name"))
+        }
+    }
 }
 
 /// Refuses a lab that another file has started, because two projects may use the same name.

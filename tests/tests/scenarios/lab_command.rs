@@ -247,6 +247,44 @@ nodes:
     reaches("b", "192.168.3.9");
 }
 
+#[test]
+fn variable_in_the_name_selects_the_lab() {
+    let user = User::new("");
+    let name = &user.name;
+    user.write("lab.yml", &format!("name: {name}${{WHO}}\nnodes: {{n1: {{role: none}}}}"));
+    let by = |who: &str, line: &str| {
+        Output::of(
+            user.command(line).env("WHO", who).env("WEFT_KEY", "of another cluster"),
+            &[line],
+        )
+    };
+    by("a", "lab up").ok();
+    by("c", "lab down").prints(&["is not up"]);
+    by("b", "lab up").ok();
+    user.weft("lab down").refused(1, &["several labs", "--name"]);
+    by("b", "lab down").prints(&[&format!("\"{name}b\" is removed")]);
+    user.weft("lab down").prints(&[&format!("\"{name}a\" is removed")]);
+}
+
+#[test]
+fn closed_nodes_share_a_private_address_from_the_start_or_later() {
+    let user = User::new(
+        "sites: {hq: {}, x: &home {nat: home, subnet: 192.168.1.0/24}, y: *home, z: *home}
+nodes:
+  m: {site: hq, role: manager}
+  a: {site: x, address: 192.168.1.10}
+  b: {site: y, address: 192.168.1.10}
+  c: {site: z, address: 192.168.1.20}",
+    );
+    user.weft("lab up").ok();
+    user.weft("lab readdress c 192.168.1.10").ok();
+    eventually("the node is back", TIMEOUT, || {
+        let inspect = "lab exec m -- weft node inspect -f '{{.Status.State}} {{.Status.Addr}}' c";
+        user.weft(inspect).has("ready 2")?;
+        user.weft("lab exec m -- weft --node c ps").text()
+    });
+}
+
 fn not_empty(text: String) -> Result<String, String> {
     if text.is_empty() { Err("nothing".to_owned()) } else { Ok(text) }
 }

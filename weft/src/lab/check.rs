@@ -1,6 +1,6 @@
 //! Reads a lab file, and checks the flags, stack files and images that it names.
 
-use std::{ffi::OsString, path::Path};
+use std::{collections::BTreeMap, ffi::OsString, path::Path};
 
 use weft_cli::{
     args::{
@@ -45,6 +45,15 @@ pub(super) fn all(path: &Path) -> Result<LabFile> {
 /// Returns the name in a lab file.
 pub(super) fn name(path: &Path) -> Result<Option<String>> {
     with_options(&files(path), |options| Ok(file::read(options, &mut Vec::new())?.name))
+}
+
+/// Returns whether a variable of the environment has given a lab file this name.
+pub(super) fn is_named_by_variable(path: &Path, name: &str) -> bool {
+    let without = with_options(&files(path), |options| {
+        let options = weft_compose::Options { environment: &BTreeMap::new(), ..*options };
+        Ok(file::read(&options, &mut Vec::new())?.name)
+    });
+    without.ok().flatten().as_deref() != Some(name)
 }
 
 fn files(path: &Path) -> StackFiles {
