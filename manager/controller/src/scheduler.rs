@@ -15,7 +15,7 @@ use crate::{
     hosts, inherit,
     load::Load,
     slots, start_order,
-    volumes::{self, Home, Waiver, defined, sharing, writers},
+    volumes::{self, Home, Waiver, defined, member_path, sharing, writers},
 };
 
 /// Reason why a task has no node, and a hint.
@@ -60,7 +60,8 @@ pub(crate) fn run(draft: &mut Draft) {
         let (home, before) = (volumes::home(state, &service, task.slot), predecessor(&load, &task));
         let is_like_others =
             matches!((&home, task.slot, before), (Home::Anywhere, Slot::Replica(_), None))
-                && defined::places(state, &service, task.slot).is_empty();
+                && defined::places(state, &service, task.slot).is_empty()
+                && member_path::last_path(state, &service, task.slot).is_none();
         let same = (task.service, task.spec_version);
         let known = unplaceable.get(&same).filter(|_| is_like_others).cloned();
         let placed = match dependency.or(known) {
@@ -196,7 +197,8 @@ fn check_as_active(
     filter::check(state, service, task, &node)
 }
 
-/// Chooses a suitable node. Outside of a rebalance, the one with the files that the task inherits wins.
+/// Chooses a suitable node. Outside of a rebalance, the one with the files that the task inherits wins,
+/// or with the host path of a member.
 ///
 /// Among the others it prefers, in this order, one that the other users of the task's volumes
 /// may run on, one that stays within the maximum of replicas, one on which the service does not keep
@@ -217,7 +219,11 @@ fn choose(
     let companions = sharing::companions_node(state, service);
     let places = defined::places(state, service, task.slot);
     let source = inherit::source(state, service, task, slot_of(load, task));
-    if let Some(node) = source.and_then(|old| slots::node_of(state, old))
+    let with_files = source.and_then(|old| slots::node_of(state, old)).or_else(|| {
+        let (node, _) = member_path::last_path(state, service, task.slot)?;
+        state.node(node.id)
+    });
+    if let Some(node) = with_files
         && planned.is_none()
         && defined::missing(&places, node.id).is_none()
         // A restart is no new task to a node that is paused.

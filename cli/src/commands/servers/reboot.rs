@@ -14,7 +14,7 @@ use weft_proto::v1::{self, Availability};
 use super::{logins_of, open, progress, warn};
 use crate::{
     args::servers::RebootArgs,
-    commands::{Context, autolock, contexts},
+    commands::{Context, autolock, contexts, unnamed_volumes},
     error::{CliError, Result},
 };
 
@@ -73,6 +73,7 @@ pub async fn run(client: &Client, args: &RebootArgs, context: &mut Context<'_>) 
             );
         }
         plan.interruptions.iter().for_each(|text| warn(text, context));
+        unnamed_volumes::of_node(client, &node.id, context).await?;
         // The other nodes wait for the one at which the last run was interrupted.
         if index == 0 || !is_marked(order[0].1) {
             plan.waits

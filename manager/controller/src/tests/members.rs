@@ -220,6 +220,41 @@ fn node_that_reboots_keeps_its_data_and_has_the_only_member_that_may_stop() {
 }
 
 #[test]
+fn member_with_a_host_path_waits_for_its_node_to_reboot() {
+    let mut world = World::running(4, 3, |spec| {
+        spec.container.mounts = vec![weft_model::spec::Mount::Bind {
+            source: "/srv/db{{.Task.Slot}}".to_owned(),
+            target: "/data".to_owned(),
+            access: weft_model::spec::Access::ReadWrite,
+            missing: Default::default(),
+            propagation: Default::default(),
+        }];
+    });
+    let placement = |world: &World| [1, 2, 3, 4].map(|number| world.running_on(number));
+    world.change_node(3, |spec| {
+        spec.availability = Availability::Drain;
+        spec.labels.insert(Node::REBOOT_LABEL.to_owned(), Node::KEEP_DATA.to_owned());
+    });
+    world.finish();
+    assert_eq!(placement(&world), [1, 1, 1, 0]);
+
+    let member = world.live().into_iter().find(|task| task.node == Some(node_id(3))).unwrap();
+    world.report(node_id(3), &member, TaskState::Failed);
+    world.pass(60);
+    assert_eq!(placement(&world), [1, 1, 0, 0]);
+
+    world.change_node(3, |spec| spec.availability = Availability::Active);
+    world.pass(60);
+    assert_eq!(placement(&world), [1, 1, 1, 0]);
+    world.change_node(3, |spec| {
+        spec.availability = Availability::Drain;
+        spec.labels.clear();
+    });
+    world.finish();
+    assert_eq!(placement(&world), [1, 1, 0, 1]);
+}
+
+#[test]
 fn node_with_half_of_the_members_may_not_reboot() {
     for (members, expected) in [(4, &["n1 has 2 of the 4 members of web"][..]), (5, &[])] {
         let mut world = World::running(3, members, by_slot);

@@ -2,6 +2,7 @@
 
 use weft_model::{NodeId, Service, State, object::Slot};
 
+use super::member_path::rebooting_path;
 use super::sharing::{follows, other_owner, unreachable_writer};
 use super::{
     BINDINGS, Obstacle, Use, copies, defined, forks, needs_binding, node_name, used_by_any_on,
@@ -53,6 +54,15 @@ pub fn home(state: &State, service: &Service, slot: Slot) -> Home {
             (_, nowhere @ Home::Nowhere { .. }) => return nowhere,
             (_, node @ Home::Node { .. }) => found = node,
         }
+    }
+    if found == Home::Anywhere
+        && let Some((node, path)) = rebooting_path(state, service, slot)
+    {
+        let name = &node.description.hostname;
+        return Home::Nowhere {
+            reason: format!("its data is in {path} on {name}, which reboots"),
+            hint: format!("when it is back: weft node update --availability active {name}"),
+        };
     }
     found
 }

@@ -2,7 +2,7 @@
 
 use weft_model::{NodeId, Service, State, Task, object::VolumeStage};
 
-use super::{Home, home, last_started, uses};
+use super::{Home, home, last_started, member_path::rebooting_path, uses};
 
 /// Placement rules that a task may ignore on the node that has its bound volumes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,6 +36,9 @@ pub(crate) fn waiver(state: &State, service: &Service, task: &Task, node: NodeId
             Waiver::Placement
         }
         _ if is_restart() => Waiver::Placement,
+        _ if rebooting_path(state, service, task.slot).is_some_and(|(own, _)| own.id == node) => {
+            Waiver::Drain
+        }
         _ if here.is_empty() => Waiver::Nothing,
         _ => Waiver::Drain,
     }
