@@ -138,6 +138,14 @@ def test_watch_without_a_daemon_fails(serve: Serve) -> None:
         next(client.watch())
 
 
+def test_fault_that_a_node_has_not_confirmed_warns(serve: Serve) -> None:
+    add = Script(fault_pb2.AddFaultResponse(fault=fault_pb2.Fault(id="f1"), warnings=["n2 has not confirmed"]))
+    remove = Script(fault_pb2.RemoveFaultResponse())
+    host = serve((fault_pb2_grpc.add_FaultServiceServicer_to_server, Mock(Add=add, Remove=remove)))
+    with weft.connect(host) as client, pytest.warns(UserWarning, match="n2"), client.fault("web", "db", loss=100):
+        pass
+
+
 def test_fault_is_renewed_and_its_early_end_is_reported(serve: Serve, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(faults, "LEASE", 0.5)
     renewed = threading.Event()

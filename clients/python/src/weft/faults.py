@@ -42,6 +42,8 @@ def held(stub: fault_pb2_grpc.FaultServiceStub, spec: fault_pb2.FaultSpec, force
     renewal = threading.Thread(target=renew, name=f"weft fault {fault.id}", daemon=True)
     renewal.start()
     try:
+        for warning in added.warnings:
+            warnings.warn(warning, stacklevel=3)
         yield fault
     except BaseException:
         # The block's own exception matters more, and the fault ends by itself.
