@@ -28,6 +28,11 @@ pub fn is_manager(node: &v1::Node) -> bool {
 
 pub fn node_of<'a>(server: &Server, nodes: &'a [v1::Node]) -> Result<&'a v1::Node> {
     let found = nodes.iter().find(|node| node.id == server.info.node_id);
+    if found.is_none() && server.info.locked {
+        return Err(server
+            .refused("this manager is locked")
+            .or_hint("run `weft cluster unlock` there"));
+    }
     found.ok_or_else(|| server.refused("it is not a node of the cluster").or_hint("weft node ls"))
 }
 

@@ -1,6 +1,6 @@
 //! `weft cluster reboot`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use weft_client::{Client, Error, call, once, request_id};
 use weft_install::{Server, health};
@@ -19,6 +19,8 @@ use crate::{
 };
 
 const WHAT: &str = "cluster reboot";
+/// Label of a node that was paused before its drain, so that a later run pauses it again.
+const PAUSED_LABEL: &str = "weft.rebooting.paused";
 
 struct Reboot<'a> {
     args: &'a RebootArgs,
@@ -27,6 +29,8 @@ struct Reboot<'a> {
     outside: &'a Client,
     /// IDs of the services that were healthy at the start.
     healthy: BTreeSet<String>,
+    /// The number of serving tasks that each other service had then.
+    degraded: BTreeMap<String, u32>,
     unlock_key: Option<String>,
 }
 
@@ -37,14 +41,19 @@ pub async fn run(client: &Client, args: &RebootArgs, context: &mut Context<'_>) 
     } else {
         args.hosts.clone()
     };
-    let healthy = all
-        .services
-        .iter()
-        .filter(|it| trouble(&all, it).is_none())
-        .map(|it| it.id.clone())
-        .collect();
-    let mut reboot =
-        Reboot { args, servers: Vec::new(), outside: client, healthy, unlock_key: None };
+    let (healthy, degraded): (Vec<_>, Vec<_>) =
+        all.services.iter().partition(|service| trouble(&all, service).is_none());
+    let mut reboot = Reboot {
+        args,
+        servers: Vec::new(),
+        outside: client,
+        healthy: healthy.iter().map(|service| service.id.clone()).collect(),
+        degraded: degraded
+            .iter()
+            .map(|service| (service.id.clone(), service.running_tasks))
+            .collect(),
+        unlock_key: None,
+    };
     open(&logins, &mut reboot.servers, context).await?;
     let mut order = Vec::new();
     for (index, server) in reboot.servers.iter().enumerate() {
@@ -97,7 +106,7 @@ pub async fn run(client: &Client, args: &RebootArgs, context: &mut Context<'_>) 
             Some(call!(client, WHAT, cluster.unlock_key(v1::UnlockKeyRequest::default()))?.key);
     }
     for (at, (index, node)) in order.iter().enumerate() {
-        if let Err(error) = reboot.one(*index, node, context).await {
+        if let Err(error) = reboot.one(*index, context).await {
             let rest = Vec::from_iter(
                 order[at..].iter().map(|(it, _)| reboot.servers[*it].login().to_string()),
             );
@@ -112,7 +121,13 @@ pub async fn run(client: &Client, args: &RebootArgs, context: &mut Context<'_>) 
             return Err(error);
         }
     }
-    reboot.spread(context).await?;
+    // The tasks that an interrupted run has moved are not known.
+    let has_moved = |service: &v1::Service| {
+        order.iter().any(|(_, node)| {
+            is_marked(node) || all.tasks_of(&service.id).iter().any(|task| task.node_id == node.id)
+        })
+    };
+    reboot.spread(has_moved, context).await?;
     context.line(&format!("Rebooted {} of {} nodes.", order.len(), all.nodes.len()))
 }
 
@@ -122,7 +137,20 @@ async fn read(client: &Client) -> Result<Objects, Error> {
 
 /// Returns whether an interrupted run has drained the node, so that this one activates it.
 fn is_marked(node: &v1::Node) -> bool {
-    node.spec.as_ref().is_some_and(|it| it.labels.contains_key(Node::REBOOT_LABEL))
+    has_label(node, Node::REBOOT_LABEL)
+}
+
+fn has_label(node: &v1::Node, key: &str) -> bool {
+    node.spec.as_ref().is_some_and(|spec| spec.labels.contains_key(key))
+}
+
+/// Returns the availability that a node has apart from its reboot.
+fn usual_availability(node: &v1::Node) -> Availability {
+    match is_marked(node) {
+        true if has_label(node, PAUSED_LABEL) => Availability::Pause,
+        true => Availability::Active,
+        false => node.spec.as_ref().map_or(Availability::Active, v1::NodeSpec::availability),
+    }
 }
 
 /// Jobs come and go by themselves.
@@ -178,39 +206,56 @@ impl Reboot<'_> {
         }
     }
 
+    /// Returns why a service is worse off than at the start.
+    fn setback(&self, all: &Objects, service: &v1::Service) -> Option<Error> {
+        if self.healthy.contains(&service.id) {
+            return trouble(all, service);
+        }
+        let before = *self.degraded.get(&service.id)?;
+        (service.running_tasks < before.min(service.desired_tasks)).then(|| {
+            let name = service_name(service);
+            let why =
+                format!("{} of its tasks serve, and {before} did before", service.running_tasks);
+            Error::refused(format!("service {name}"), why)
+                .or_hint(format!("weft service ps {name}"))
+        })
+    }
+
     async fn recover(&self) -> Result {
-        let is_watched = |it: &&v1::Service| self.healthy.contains(&it.id);
         self.until(|all| {
-            all.services
-                .iter()
-                .filter(is_watched)
-                .find_map(|it| trouble(all, it))
-                .map_or_else(|| self.check_nodes(all), Err)
+            let setback = all.services.iter().find_map(|service| self.setback(all, service));
+            setback.map_or_else(|| self.check_nodes(all), Err)
         })
         .await
+    }
+
+    /// Reads a node again, because an administrator may have changed it during the run.
+    async fn present(&self, index: usize) -> Result<v1::Node> {
+        let nodes = health::nodes(self.manager()).await?;
+        Ok(health::node_of(&self.servers[index], &nodes)?.clone())
     }
 
     async fn set(&self, node: &v1::Node, availability: Availability) -> Result {
         let mut request = v1::UpdateNodeRequest {
             node: node.id.clone(),
             availability: Some(availability.into()),
+            label_rm: vec![Node::REBOOT_LABEL.to_owned(), PAUSED_LABEL.to_owned()],
             request_id: request_id(),
             ..Default::default()
         };
-        match availability {
-            Availability::Drain => request
-                .label_add
-                .extend([(Node::REBOOT_LABEL.to_owned(), Node::KEEP_DATA.to_owned())]),
-            _ => request.label_rm.push(Node::REBOOT_LABEL.to_owned()),
+        if availability == Availability::Drain {
+            request.label_add.insert(Node::REBOOT_LABEL.to_owned(), Node::KEEP_DATA.to_owned());
+            if usual_availability(node) == Availability::Pause {
+                request.label_add.insert(PAUSED_LABEL.to_owned(), "true".to_owned());
+            }
         }
         Ok(call!(self.manager(), WHAT, nodes.update(request)).map(drop)?)
     }
 
-    async fn one(&mut self, index: usize, node: &v1::Node, context: &mut Context<'_>) -> Result {
-        // A node that an administrator has paused or drained stays so.
-        let drains = is_marked(node)
-            || node.spec.as_ref().is_some_and(|it| it.availability() == Availability::Active);
-        if drains {
+    async fn one(&mut self, index: usize, context: &mut Context<'_>) -> Result {
+        let node = &self.present(index).await?;
+        let usual = usual_availability(node);
+        if usual != Availability::Drain {
             progress(&self.servers[index], "draining", context);
             self.set(node, Availability::Drain).await?;
         }
@@ -238,20 +283,27 @@ impl Reboot<'_> {
         };
         health::wait(WHAT, self.args.timeout, joined).await?;
         self.until(|all| health::ready(health::node_of(&self.servers[index], &all.nodes)?)).await?;
-        if drains {
-            self.set(node, Availability::Active).await?;
+        // Another change of the availability has removed the mark, and stays in force.
+        if is_marked(&self.present(index).await?) {
+            self.set(node, usual).await?;
         }
         self.recover().await?;
         progress(&self.servers[index], "back", context);
         Ok(())
     }
 
-    async fn spread(&self, context: &mut Context<'_>) -> Result {
+    async fn spread(
+        &self,
+        has_moved: impl Fn(&v1::Service) -> bool,
+        context: &mut Context<'_>,
+    ) -> Result {
         for service in
             read(self.manager()).await?.services.iter().filter(|it| self.healthy.contains(&it.id))
         {
             let mode = service.spec.as_ref().and_then(|it| it.mode?.mode);
-            if matches!(mode, Some(v1::service_mode::Mode::Replicated(it)) if it.replicas > 1) {
+            if matches!(mode, Some(v1::service_mode::Mode::Replicated(it)) if it.replicas > 1)
+                && has_moved(service)
+            {
                 let request = v1::RebalanceServiceRequest {
                     service: service.id.clone(),
                     plan: false,

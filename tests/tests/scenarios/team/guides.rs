@@ -113,6 +113,35 @@ fn ci_releases_servers_reboot_and_a_death_is_one_alert() {
 }
 
 #[test]
+fn reboot_drains_a_paused_node_and_waits_for_a_degraded_service() {
+    let lab = Lab::new("degraded", 2);
+    let laptop = lab.servers();
+    laptop.sh("weft cluster up --managers 1 root@n1 root@n2").ok();
+    lab.hosts().for_each(|host| install_reboot(host, &laptop));
+    let create = |name: &str, flags: &str| {
+        let image = lab.image();
+        laptop
+            .sh(&format!("weft service create -d --init --name {name} {flags} {image} sleep 9999"))
+            .ok();
+    };
+    create(
+        "web",
+        "--replicas 2 --replicas-max-per-node 1 --constraint node.hostname==n2 --mount dst=/d",
+    );
+    eventually("one task serves", TIMEOUT, || laptop.sh("weft service ls").has("1/2"));
+    eventually("the other is a problem", TIMEOUT, || {
+        laptop.sh("weft top").has("problem: service web")
+    });
+    laptop.sh("weft node update --availability pause n2").ok();
+
+    // No task can start on the paused node.
+    let reboot = laptop.sh("weft cluster reboot --timeout 20s root@n2");
+    reboot.refused(1, &["/d has no name", "draining", "0 of its tasks serve, and 1 did before"]);
+    let spec = "weft node inspect -f '{{.Spec.Availability}} {{len .Spec.Labels}}' n2";
+    assert_eq!(laptop.sh(spec).ok(), "pause 0");
+}
+
+#[test]
 #[ignore = "soak: sets up two clusters through ssh"]
 fn nightly_backup_rebuilds_the_cluster_on_new_servers() {
     const PAGE: &str = include_str!("../../../../docs/guides/rebuild.md");
