@@ -219,39 +219,78 @@ fn node_that_reboots_keeps_its_data_and_has_the_only_member_that_may_stop() {
     );
 }
 
-#[test]
-fn member_with_a_host_path_waits_for_its_node_to_reboot() {
-    let mut world = World::running(4, 3, |spec| {
-        spec.container.mounts = vec![weft_model::spec::Mount::Bind {
-            source: "/srv/db{{.Task.Slot}}".to_owned(),
-            target: "/data".to_owned(),
-            access: weft_model::spec::Access::ReadWrite,
-            missing: Default::default(),
-            propagation: Default::default(),
-        }];
-    });
-    let placement = |world: &World| [1, 2, 3, 4].map(|number| world.running_on(number));
-    world.change_node(3, |spec| {
+fn by_host_path(spec: &mut ServiceSpec) {
+    spec.container.mounts = vec![weft_model::spec::Mount::Bind {
+        source: "/srv/db{{.Task.Slot}}".to_owned(),
+        target: "/data".to_owned(),
+        access: weft_model::spec::Access::ReadWrite,
+        missing: Default::default(),
+        propagation: Default::default(),
+    }];
+}
+
+/// Reboots a node as `cluster reboot` does.
+fn reboot(world: &mut World, number: u8) {
+    world.change_node(number, |spec| {
         spec.availability = Availability::Drain;
         spec.labels.insert(Node::REBOOT_LABEL.to_owned(), Node::KEEP_DATA.to_owned());
     });
-    world.finish();
-    assert_eq!(placement(&world), [1, 1, 1, 0]);
-
-    let member = world.live().into_iter().find(|task| task.node == Some(node_id(3))).unwrap();
-    world.report(node_id(3), &member, TaskState::Failed);
     world.pass(60);
-    assert_eq!(placement(&world), [1, 1, 0, 0]);
-
-    world.change_node(3, |spec| spec.availability = Availability::Active);
-    world.pass(60);
-    assert_eq!(placement(&world), [1, 1, 1, 0]);
-    world.change_node(3, |spec| {
-        spec.availability = Availability::Drain;
-        spec.labels.clear();
+    crash(world, number);
+    world.change_node(number, |spec| {
+        spec.availability = Availability::Active;
+        spec.labels.remove(Node::REBOOT_LABEL);
     });
+}
+
+fn crash(world: &mut World, number: u8) {
+    for task in world.live().iter().filter(|task| task.node == Some(node_id(number))) {
+        world.report(node_id(number), task, TaskState::Failed);
+    }
+    world.pass(60);
+}
+
+#[test]
+fn no_routine_event_parts_a_member_from_its_data() {
+    type Data = fn(&mut ServiceSpec);
+    type Event = fn(&mut World);
+    let kinds: [(&str, Data); 2] = [("volume", by_slot), ("host path", by_host_path)];
+    let events: [(&str, Event); 4] = [
+        ("reboot", |world| reboot(world, 1)),
+        ("crash", |world| crash(world, 1)),
+        ("update", |world| world.update(renew)),
+        ("rebalance", |world| {
+            let plan = crate::rebalance::plan(&world.state, world.state.service(WEB).unwrap());
+            assert_eq!(plan.unwrap().bound, 3);
+        }),
+    ];
+    for ((kind, data), (name, event)) in
+        kinds.into_iter().flat_map(|kind| events.map(|event| (kind, event)))
+    {
+        // The members share a node, so that each other one would spread them better.
+        let mut world = World::new(3, "10.0.0.0/24");
+        let others = |world: &mut World, availability| {
+            for number in [2, 3] {
+                world.change_node(number, |spec| spec.availability = availability);
+            }
+        };
+        others(&mut world, Availability::Pause);
+        world.web(3, data);
+        world.finish();
+        others(&mut world, Availability::Active);
+        event(&mut world);
+        world.pass(60);
+        world.finish();
+        assert_eq!(world.running_on(1), 3, "{kind}, {name}: {}", world.outline());
+    }
+}
+
+#[test]
+fn drain_moves_a_member_with_a_host_path() {
+    let mut world = World::running(4, 3, by_host_path);
+    world.change_node(3, |spec| spec.availability = Availability::Drain);
     world.finish();
-    assert_eq!(placement(&world), [1, 1, 0, 1]);
+    assert_eq!([1, 2, 3, 4].map(|number| world.running_on(number)), [1, 1, 0, 1]);
 }
 
 #[test]
