@@ -69,7 +69,7 @@ fn unregistered(state: &State) -> BTreeSet<&str> {
         .collect()
 }
 
-/// Returns false if a copy has failed.
+/// Returns false if another attempt may make a missing copy.
 async fn replicate(core: &Core, state: &State) -> bool {
     let images = unregistered(state);
     if images.is_empty() {
@@ -90,6 +90,7 @@ async fn replicate(core: &Core, state: &State) -> bool {
             holders.entry(image).or_default().insert(node.id);
         }
     }
+    let all_answered = answers.len() >= state.nodes().filter(|node| node.in_touch()).count();
     let mut is_complete = true;
     for (image, holders) in holders {
         let nodes = answers.iter().map(|(node, _)| &**node);
@@ -119,7 +120,7 @@ async fn replicate(core: &Core, state: &State) -> bool {
                 }
             }
         }
-        is_complete &= copies >= COPIES || failures == 0;
+        is_complete &= copies >= COPIES || (failures == 0 && all_answered);
     }
     is_complete
 }
