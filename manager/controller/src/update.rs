@@ -165,6 +165,7 @@ fn restore_previous(draft: &mut Draft, service: &Service) {
         && let Ok(vips) = draft.state().choose_vips(&spec, &service.vips)
     {
         crate::hosts::former::carry_over(&before, service, Arc::make_mut(&mut spec));
+        Arc::make_mut(&mut spec).keep_registry_auth(&service.spec);
         let (expect, kind) = (Some(service.meta.version), UpdateKind::Rollback);
         draft.decide(Command::UpdateService { id: service.id, expect, spec, vips, kind });
     }

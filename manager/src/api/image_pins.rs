@@ -47,13 +47,14 @@ impl ServiceImageService for Api {
                     format!("using the image of service {}", present.name),
                 ))
             });
+        let service = request.service.clone();
         let (pin, warning, missing) = match in_registry(&manager, request).await {
             Ok(pin) => (Some(pin), String::new(), false),
             Err(status) if status.code() == Code::InvalidArgument => return Err(status),
             Err(status) => {
                 let (pin, instead, is_on_a_node) = match built {
                     Some((pin, instead)) => (Some(pin), instead, true),
-                    None => in_cluster(&manager, &spec.image).await?,
+                    None => in_cluster(&manager, &spec.image, &service).await?,
                 };
                 let missing = status.code() == Code::NotFound && !is_on_a_node;
                 (pin, format!("image {}: {}; {instead}", spec.image, status.message()), missing)
@@ -105,6 +106,7 @@ async fn in_registry(
 async fn in_cluster(
     manager: &Manager,
     image: &str,
+    service: &str,
 ) -> Result<(Option<v1::ImagePin>, String, bool), Status> {
     let (state, own) = (manager.view(), manager.node());
     let lookup = |mut client: Client| {
@@ -112,7 +114,7 @@ async fn in_cluster(
         async move { client.resolve_local(request).await }
     };
     let mut found = ask_nodes(manager, |_| manager.grant().is_none(), lookup).await;
-    let earlier = of_service(&state, image);
+    let earlier = of_service(&state, image, service);
     let exists = !found.is_empty() || earlier.is_some();
     // A registry's earlier answer outweighs a tag that was pulled at an unknown time, and the word
     // of a worker. So does a digest in the name.
@@ -134,15 +136,16 @@ async fn in_cluster(
     })
 }
 
-/// Returns the pin of the most recently changed service with this image.
-fn of_service(state: &State, image: &str) -> Option<(v1::ImagePin, String)> {
+/// Returns the pin that the service `own` has for this image, or else the most recently changed service.
+fn of_service(state: &State, image: &str, own: &str) -> Option<(v1::ImagePin, String)> {
     let pinned = |spec: &ContainerSpec| {
         spec.image == image
             && spec.image_pin.is_some()
             && (state.grant().is_some() || !spec.is_confined())
     };
     let services = state.services().filter(|service| pinned(&service.spec.container));
-    let spec = &services.max_by_key(|service| service.meta.updated)?.spec;
+    let spec =
+        &services.max_by_key(|service| (service.spec.name == own, service.meta.updated))?.spec;
     Some((pin::pin(&spec.container)?, format!("service {}", spec.name)))
 }
 

@@ -151,6 +151,7 @@ impl ServiceService for Api {
             let version = Some(service.meta.version);
             let mut previous = previous.clone();
             former::carry_over(state, &service, &mut previous);
+            previous.keep_registry_auth(&service.spec);
             if keep_restrictions {
                 state.keep_confined(&mut previous);
             }

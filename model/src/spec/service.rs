@@ -555,11 +555,43 @@ impl ServiceSpec {
         }
         Ok(())
     }
+
+    /// Takes the present credentials into an earlier spec, whose password may have been changed since.
+    pub fn keep_registry_auth(&mut self, present: &Self) {
+        let repository = |auth: &super::RegistryAuth| {
+            auth.image.rsplit_once('/').map(|(path, _)| path.to_owned())
+        };
+        if let Some((old, new)) = self.registry_auth.as_ref().zip(present.registry_auth.as_ref())
+            && repository(old) == repository(new)
+        {
+            self.registry_auth.clone_from(&present.registry_auth);
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn earlier_spec_gets_the_present_password_of_the_same_registry() {
+        let spec = |image: &str, password: &str| {
+            let mut spec = ServiceSpec::replicated("web", 1, ContainerSpec::new(image, &[]));
+            spec.registry_auth = Some(crate::spec::RegistryAuth {
+                image: image.to_owned(),
+                username: "ci".to_owned(),
+                password: password.to_owned(),
+                identity_token: String::new(),
+                registry_token: String::new(),
+            });
+            spec
+        };
+        for (present, expected) in [("a.example/web:2", "new"), ("b.example/web:2", "old")] {
+            let mut earlier = spec("a.example/web:1", "old");
+            earlier.keep_registry_auth(&spec(present, "new"));
+            assert_eq!(earlier.registry_auth.unwrap().password, expected);
+        }
+    }
 
     #[test]
     fn bad_values_are_named() {

@@ -209,6 +209,10 @@ pub(super) async fn pin_images(
     context: &mut Context<'_>,
 ) -> Result {
     let mut pins = BTreeMap::new();
+    let present =
+        deployment.request.services.iter().filter_map(|spec| before.get_key_value(&spec.name));
+    let present =
+        Services::from_iter(present.map(|(name, service)| (name.clone(), service.clone())));
     for spec in &mut deployment.request.services {
         let image = pin::image_of(spec).to_owned();
         let old = before.get(&spec.name).and_then(|old| old.spec.as_ref()).map(pin::image_of);
@@ -228,14 +232,7 @@ pub(super) async fn pin_images(
             };
         let args = PinArgs { no_resolve_image, with_registry_auth: flags.with_registry_auth };
         let missing = pin::Missing::of(spec, flags.wait.detach);
-        // Only the service of a user may get another answer than the others.
-        let container =
-            before.get(&spec.name).and_then(|old| old.spec.as_ref()?.container.as_ref());
-        let has_own = container.is_some_and(|old| {
-            old.labels.contains_key(weft_model::team::CONFINED)
-                && old.image_pin.as_ref().is_some_and(|pin| pin.digest.is_empty())
-        });
-        let service = if has_own { spec.name.clone() } else { String::new() };
+        let service = fallback_service(&present, &spec.name, &image).to_owned();
         let pinned = match pins.entry((image.clone(), service.clone(), no_resolve_image, missing)) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => new.insert(
@@ -247,6 +244,24 @@ pub(super) async fn pin_images(
         pinned.apply(spec);
     }
     Ok(())
+}
+
+/// Returns the service whose image stands in if the registry does not answer. It is the same for a whole
+/// stack, so that one lookup serves it; only a user's service with a built image has its own.
+fn fallback_service<'a>(present: &'a Services, name: &'a str, image: &str) -> &'a str {
+    let container = |service: &'a v1::Service| service.spec.as_ref()?.container.as_ref();
+    let has_own = |old: &v1::ContainerSpec| {
+        old.labels.contains_key(weft_model::team::CONFINED)
+            && old.image_pin.as_ref().is_some_and(|pin| pin.digest.is_empty())
+    };
+    if present.get(name).and_then(container).is_some_and(has_own) {
+        return name;
+    }
+    let same = present.iter().find(|(_, service)| {
+        container(service)
+            .is_some_and(|old| old.image == image && old.image_pin.is_some() && !has_own(old))
+    });
+    same.map_or("", |(name, _)| name)
 }
 
 fn print_planned(change: &v1::StackChange, context: &mut Context<'_>) -> Result {

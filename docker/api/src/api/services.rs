@@ -82,8 +82,10 @@ async fn apply(call: &Call, spec: &mut v1::ServiceSpec) -> Result<(bool, Vec<Str
     let container = spec.container.get_or_insert_default();
     if before.as_ref() != Some(&container.image) || (force && !container.image.contains('@')) {
         let (image, credentials) = (container.image.clone(), spec.registry_credentials.clone());
+        let service = spec.name.clone();
         let answer =
-            rpc!(call, service_images.resolve(ResolveImageRequest { image, credentials })).await?;
+            rpc!(call, service_images.resolve(ResolveImageRequest { image, credentials, service }))
+                .await?;
         // Since version 1.30, clients ask the registry themselves and warn if that fails.
         if answer.pin.is_none() || call.version < 30 {
             warnings.extend(Some(answer.warning).filter(|warning| !warning.is_empty()));

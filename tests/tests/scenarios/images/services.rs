@@ -65,6 +65,35 @@ fn one_download_serves_the_cluster_and_outlasts_tag_and_registry() {
 }
 
 #[test]
+fn service_keeps_its_own_image_while_the_registry_is_away() {
+    let lab = hosts("image-own", 2);
+    lab.found(1, 0);
+    let (manager, builder, registry) = (lab.host(1), lab.host(2), lab.registry(5000));
+    let name = format!("{}/web:1", registry.address);
+    let file = lab.dir().join("stack.yml");
+    let text = format!("services: {{web: {{image: '{name}', command: sleep 1, scale: 0}}}}");
+    std::fs::write(&file, text).unwrap();
+    for stack in ["legacy", "prod"] {
+        load(&lab, builder, &name, 1);
+        builder.weft(&["push", &name]).ok();
+        manager.cli(&format!("stack deploy -d -c {} {stack}", file.display())).ok();
+    }
+    manager.cli("service update -d --label-add changed=last legacy_web").ok();
+    lab.outside(
+        "nft 'add table inet away; add chain inet away in { type filter hook input priority 0; }
+        add rule inet away in tcp dport 5000 reject with tcp reset'",
+    )
+    .ok();
+    for command in [
+        format!("stack deploy -d -c {} prod", file.display()),
+        format!("service update -d --image {name} prod_web"),
+    ] {
+        let done = manager.cli(&command);
+        assert!(done.code == 0 && done.stderr.contains("the image of service prod_web"), "{done}");
+    }
+}
+
+#[test]
 fn image_that_is_loaded_on_one_node_runs_on_all_of_its_platform() {
     let lab = hosts("image-loaded", 3);
     lab.found(1, 2);
