@@ -82,7 +82,10 @@ fn missing_plugin<'a>(state: &'a State, task: &'a Task, node: &Node) -> Option<&
         Mount::Volume { driver, .. } if !driver.is_empty() => {
             Some((NodePlugin::VOLUME, driver.as_str()))
         }
-        Mount::Volume { .. } | Mount::Bind { .. } | Mount::Tmpfs { .. } => None,
+        Mount::Volume { .. } => {
+            Some((NodePlugin::VOLUME, crate::volumes::kinds::plugin_of(state, mount, node)?))
+        }
+        Mount::Bind { .. } | Mount::Tmpfs { .. } => None,
     });
     let has = |kind, name| node.description.plugins.iter().any(|plugin| plugin.is(kind, name));
     networks.chain(volumes).find(|&(kind, name)| !has(kind, name)).map(|(_, name)| name)

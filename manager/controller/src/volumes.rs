@@ -3,6 +3,7 @@
 pub(crate) mod defined;
 pub mod forks;
 mod home;
+pub mod kinds;
 pub(crate) mod member_path;
 pub mod notices;
 pub(crate) mod overlap;

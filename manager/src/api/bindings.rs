@@ -8,7 +8,7 @@ use weft_manager_controller::{
     volumes::{self, forks, node_name},
 };
 use weft_model::{
-    Command, Desired, NodeId, State, Task,
+    Command, Desired, Node, NodeId, State, Task,
     object::{VolumeBinding, VolumeStage},
     spec::check_volume_name,
 };
@@ -48,7 +48,11 @@ impl BindingService for Api {
         });
         let mut nodes: Vec<_> = having.map(|node| node.hostname.clone()).collect();
         nodes.sort();
-        Ok(Response::new(v1::LocateVolumeResponse { binding, nodes, doubt: doubt(&state, name) }))
+        Ok(Response::new(v1::LocateVolumeResponse {
+            binding,
+            nodes,
+            ..located(&state, name, None)
+        }))
     }
 
     async fn get(
@@ -56,9 +60,7 @@ impl BindingService for Api {
         request: Request<v1::LocateVolumeRequest>,
     ) -> Answer<v1::LocateVolumeResponse> {
         let (state, name) = (self.manager()?.current().await?, &request.get_ref().name);
-        let binding = state.binding(name).map(|binding| shown(&state, binding));
-        let doubt = doubt(&state, name);
-        Ok(Response::new(v1::LocateVolumeResponse { binding, nodes: Vec::new(), doubt }))
+        Ok(Response::new(located(&state, name, calling_node(&request).ok())))
     }
 
     async fn bind(
@@ -259,6 +261,24 @@ fn stop_users(
         .iter()
         .map(|task| Command::Stop { task: task.id, desired: Desired::Shutdown })
         .collect())
+}
+
+/// Describes a volume for the node `caller`, without the lists of all its nodes and services.
+fn located(state: &State, name: &str, caller: Option<NodeId>) -> v1::LocateVolumeResponse {
+    let others = |has: &dyn Fn(&Node) -> bool| {
+        let nodes = state.nodes().filter(|node| Some(node.id) != caller && has(node));
+        nodes.map(|node| node.description.hostname.clone()).collect()
+    };
+    v1::LocateVolumeResponse {
+        binding: state.binding(name).map(|binding| shown(state, binding)),
+        nodes: Vec::new(),
+        doubt: doubt(state, name),
+        mounted_on: others(&|node| {
+            let volumes = &node.description.volumes;
+            volumes.defined.contains(name) || volumes.global.contains_key(name)
+        }),
+        held_on: others(&|node| !node.left && node.description.volumes.held.contains(name)),
+    }
 }
 
 fn doubt(state: &State, name: &str) -> String {

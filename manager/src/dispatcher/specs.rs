@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use weft_manager_controller::templates;
+use weft_manager_controller::{templates, volumes::kinds};
 use weft_model::{
     Assignments, Desired, ServiceId, State, Task, TaskId, TaskState,
     assignments::{Item, Key},
@@ -97,11 +97,14 @@ impl Specs {
 impl Sent {
     fn new(task: &Task, state: &State) -> Result<Self, Invalid> {
         let source = Arc::clone(&task.container);
-        let spec = match templates::expanded(task, state) {
+        let mut spec = match templates::expanded(task, state) {
             Ok(Some(expanded)) => Arc::new(expanded),
             Err(error) if starts(task) => return Err(error),
             Ok(None) | Err(_) => Arc::clone(&source),
         };
+        if let Some(node) = task.node.and_then(|id| state.node(id)).filter(|_| starts(task)) {
+            kinds::name_plugins(state, &mut spec, node);
+        }
         let bytes = Some(size(&spec)).filter(|bytes| *bytes >= LARGE).unwrap_or(0);
         Ok(Self { source, spec, bytes })
     }

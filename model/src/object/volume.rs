@@ -66,6 +66,18 @@ pub struct NodeVolumes {
     /// those that a plugin has on all nodes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub defined: BTreeSet<String>,
+    /// The mounted volumes that a plugin has on all nodes, and the names of their plugins.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub global: BTreeMap<String, String>,
+    /// The `global` volumes that a container of the node has mounted.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub held: BTreeSet<String>,
+    /// The `defined` volumes that mount a directory or device of the node, or have a plugin of it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub on_disk: BTreeSet<String>,
+    /// The `defined` volumes that mount a network file system.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub remote: BTreeSet<String>,
     /// Volumes without files that were bound, and their generations.
     #[serde(default, skip_serializing_if = "is_default")]
     pub empty: BTreeMap<String, u64>,
@@ -91,6 +103,13 @@ impl NodeVolumes {
     /// Returns the generation of a volume on the node's disk.
     pub fn generation(&self, name: &str) -> Option<u64> {
         self.filled.get(name).or(self.empty.get(name)).copied()
+    }
+
+    /// Returns whether the options of a local volume mount a network file system.
+    pub fn is_remote(options: &BTreeMap<String, String>) -> bool {
+        const TYPES: [&str; 9] =
+            ["nfs", "nfs4", "cifs", "smb3", "ceph", "glusterfs", "lustre", "9p", "virtiofs"];
+        options.get("type").is_some_and(|kind| TYPES.contains(&kind.as_str()))
     }
 
     /// Returns a number that stands for the options of a volume, which may contain a password.

@@ -167,7 +167,20 @@ pub fn description(description: &NodeDescription) -> v1::NodeDescription {
         memory,
         used_prefixes,
         wide_routes,
-        volumes: NodeVolumes { filled, mounted, defined, empty, given_up, unknown_after: _, owners },
+        volumes:
+            NodeVolumes {
+                filled,
+                mounted,
+                defined,
+                global,
+                held,
+                on_disk,
+                remote,
+                empty,
+                given_up,
+                unknown_after: _,
+                owners,
+            },
         local_networks,
         certificate_expires,
         plugins,
@@ -208,6 +221,10 @@ pub fn description(description: &NodeDescription) -> v1::NodeDescription {
         filled_volumes: filled,
         mounted_volumes: mounted,
         defined_volumes: defined.into_iter().collect(),
+        global_volumes: global,
+        held_volumes: held.into_iter().collect(),
+        on_disk_volumes: on_disk.into_iter().collect(),
+        remote_volumes: remote.into_iter().collect(),
         empty_volumes: empty,
         given_up_volumes: given_up.into_iter().collect(),
         volume_owners: owners,
@@ -259,6 +276,10 @@ pub fn description_of(wire: &v1::NodeDescription) -> Result<NodeDescription, Inv
         filled_volumes,
         mounted_volumes,
         defined_volumes,
+        global_volumes,
+        held_volumes,
+        on_disk_volumes,
+        remote_volumes,
         empty_volumes,
         given_up_volumes,
         volume_owners,
@@ -333,6 +354,16 @@ pub fn description_of(wire: &v1::NodeDescription) -> Result<NodeDescription, Inv
             filled: volumes(&filled_volumes)?,
             mounted: volumes(&mounted_volumes)?,
             defined: volume_names(defined_volumes)?,
+            global: global_volumes
+                .into_iter()
+                .filter(|(name, plugin)| {
+                    name.len() <= 255 && weft_model::spec::check_volume_driver(plugin).is_ok()
+                })
+                .take(NodeVolumes::MAX)
+                .collect(),
+            held: volume_names(held_volumes)?,
+            on_disk: volume_names(on_disk_volumes)?,
+            remote: volume_names(remote_volumes)?,
             empty: volumes(&empty_volumes)?,
             given_up: volume_names(given_up_volumes)?,
             owners: volume_owners
@@ -435,6 +466,10 @@ mod tests {
                 filled: [("db".into(), 7)].into(),
                 mounted: [("nfs".into(), 9)].into(),
                 defined: ["nfs".into()].into(),
+                global: [("big".into(), "nas".into())].into(),
+                held: ["big".into()].into(),
+                on_disk: ["disk".into()].into(),
+                remote: ["nfs".into()].into(),
                 empty: [("spare".into(), 8)].into(),
                 given_up: ["db".into()].into(),
                 owners: [("db".into(), "shop".into())].into(),

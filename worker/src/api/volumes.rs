@@ -77,6 +77,9 @@ impl VolumeApi {
             let text = format!("remove {name}: volume is in use - [{}]", users.join(", "));
             return Err(hinted(Code::FailedPrecondition, text, Some("remove the container first")));
         }
+        if volume.volume().global {
+            super::volume_homes::check_not_held(&self.sources, name, force).await?;
+        }
         self.release(name).await?;
         self.drivers.remove(volume, force).await.map(Some).map_err(|error| match error {
             DriverError::Plugin(error) => {

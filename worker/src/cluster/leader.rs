@@ -10,7 +10,7 @@ use weft_proto::{
     convert::status::{locked, no_cluster},
     v1::{
         AttachForeignRequest, DetachForeignRequest, ForeignReadyRequest, GetNetworkRequest,
-        GetSecretRequest, LocateVolumeRequest, Network, SecretSpec,
+        GetSecretRequest, LocateVolumeRequest, LocateVolumeResponse, Network, SecretSpec,
         binding_service_client::BindingServiceClient,
         dispatcher_service_client::DispatcherServiceClient,
     },
@@ -75,10 +75,23 @@ impl Leader {
     pub async fn other_home(&self, volume: &str) -> Option<String> {
         self.session_status.borrow().manager?;
         let own = self.identity.borrow().as_ref()?.subject().node_id;
+        let binding = self.locate(volume).await.ok()?.binding?;
+        (binding.node_id != own).then_some(binding.node_hostname)
+    }
+
+    /// Returns what the managers know of a volume; nothing outside of a cluster.
+    pub async fn locate(&self, volume: &str) -> Result<LocateVolumeResponse, Status> {
+        if self.identity.borrow().is_none() {
+            return Ok(LocateVolumeResponse::default());
+        }
         let request = || LocateVolumeRequest { name: volume.to_owned() };
         let get = |channel| async move { BindingServiceClient::new(channel).get(request()).await };
-        let binding = self.call_any(get).await.ok()?.into_inner().binding?;
-        (binding.node_id != own).then_some(binding.node_hostname)
+        match self.call_any(get).await {
+            Err(status) if status.code() == Code::Unimplemented => {
+                Ok(LocateVolumeResponse::default())
+            }
+            answer => Ok(answer?.into_inner()),
+        }
     }
 
     /// Looks up a network of the cluster.

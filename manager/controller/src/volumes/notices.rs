@@ -145,7 +145,7 @@ fn shared_by_replicas(state: &State, service: &Service) -> Vec<String> {
 /// Returns a notice if nodes have the volume already, with other options than the mount asks for.
 fn ignored_options(state: &State, service: &Service, mount: &Mount) -> Option<String> {
     let Mount::Volume { name, options, driver, .. } = mount else { return None };
-    if name.is_empty() || !driver.is_empty() {
+    if name.is_empty() || (!driver.is_empty() && options.is_empty()) {
         return None;
     }
     // Nodes of older releases report no volumes.
@@ -159,6 +159,8 @@ fn ignored_options(state: &State, service: &Service, mount: &Mount) -> Option<St
     let used: BTreeSet<NodeId> = tasks.filter_map(|task| task.node).collect();
     let wanted = NodeVolumes::digest(options);
     let differs = |node: &Node| match node.description.volumes.mounted.get(name) {
+        // A node that has found the volume at a plugin does not know its options.
+        Some(digest) if !driver.is_empty() && *digest == NodeVolumes::digest(&[].into()) => false,
         // A mount without options takes the volume as it is.
         Some(digest) => *digest != wanted && (!options.is_empty() || used.contains(&node.id)),
         None => {

@@ -6,13 +6,13 @@ use weft_model::{
     spec::{Access, Mount, UpdateOrder, VolumeScope},
 };
 
-use super::{is_exclusive, is_shared};
+use super::{is_exclusive, is_shared, kinds};
 use crate::templates;
 
 /// Returns whether the task of a slot must end before its successor starts.
 pub(crate) fn is_refused(state: &State, service: &Service, slot: Slot) -> bool {
     is_exclusive(state, service, slot)
-        || (unbound_volume(service).is_some() && state.prevents_second_writers())
+        || (unbound_volume(state, service).is_some() && state.prevents_second_writers())
 }
 
 /// Returns a notice if a service asks for `start-first`, and both tasks would write one volume.
@@ -26,7 +26,7 @@ pub(super) fn notice(state: &State, service: &Service) -> Option<String> {
              same volume; if they may, mark it as shared"
         ));
     }
-    let volume = unbound_volume(service)?;
+    let volume = unbound_volume(state, service)?;
     Some(format!(
         "two tasks of {name} write volume {volume} during an update; use the order stop-first, \
          or mark the volume as shared"
@@ -34,8 +34,8 @@ pub(super) fn notice(state: &State, service: &Service) -> Option<String> {
 }
 
 /// Returns a volume that is never bound, but has its files on a node's disk and one writer there: that of a
-/// global service, or a directory of the host with `o: bind`.
-fn unbound_volume(service: &Service) -> Option<&str> {
+/// global service, a directory of the host with `o: bind`, or one that a node reports on its disk.
+fn unbound_volume<'a>(state: &State, service: &'a Service) -> Option<&'a str> {
     service.spec.container.mounts.iter().find_map(|mount| {
         let Mount::Volume { name, access, scope, labels, options, driver, .. } = mount else {
             return None;
@@ -46,7 +46,10 @@ fn unbound_volume(service: &Service) -> Option<&str> {
             && !is_shared(labels)
             && ![".Task.ID", ".Task.Name"].iter().any(|field| name.contains(field));
         let flags = options.get("o").map_or("", String::as_str);
-        let is_directory = flags.split(',').any(|flag| ["bind", "rbind"].contains(&flag.trim()));
+        let is_reported = templates::in_slot(name, service, 1)
+            .is_some_and(|first| kinds::is_on_disk(state, &first));
+        let is_directory =
+            is_reported || flags.split(',').any(|flag| ["bind", "rbind"].contains(&flag.trim()));
         let has_one_writer = match service.spec.mode.replicas() {
             None => options.is_empty() || is_directory,
             Some(0 | 1) => is_directory,
@@ -55,6 +58,6 @@ fn unbound_volume(service: &Service) -> Option<&str> {
                 is_directory && in_slot(1) != in_slot(2)
             }
         };
-        (is_data && driver.is_empty() && has_one_writer).then_some(name.as_str())
+        (is_data && (driver.is_empty() || is_reported) && has_one_writer).then_some(name.as_str())
     })
 }

@@ -90,9 +90,19 @@ pub fn claim(
     }
     super::path_twins::check(state, spec, is_deployed_with)?;
     let own = spec.clone();
-    state.claim_volumes(spec, &|other| {
-        is_deployed_with(other) || super::sharing::is_apart(state, &own, other)
-    })
+    state
+        .claim_volumes(spec, &|other| is_deployed_with(other) || has_own_copies(state, &own, other))
+}
+
+/// Returns whether two services run on different nodes, and so write different volumes of one name.
+fn has_own_copies(state: &State, spec: &ServiceSpec, other: &ServiceSpec) -> bool {
+    let is_common = |mount: &&Mount| {
+        matches!(mount, Mount::Volume { name, .. }
+            if written(&other.container).any(|(theirs, _)| theirs == name))
+    };
+    let mut common = spec.container.mounts.iter().filter(is_common);
+    super::sharing::is_apart(state, spec, other)
+        && !common.any(|mount| super::kinds::is_on_all_nodes(state, mount))
 }
 
 /// Like [`claim`], for a change of one service. Docker's client deploys a stack that way.
@@ -147,7 +157,7 @@ pub fn twins<'a>(
                     && written(&other.spec.container).any(|it| it == mount)
                     && program(other) == program(service)
                     && subpath_at(other, mount.1) == subpath_at(service, mount.1)
-                    && !super::sharing::is_apart(state, &service.spec, &other.spec)
+                    && !has_own_copies(state, &service.spec, &other.spec)
             });
             others.map(move |other| (&**other, mount.0))
         },

@@ -229,3 +229,79 @@ fn only_volumes_of_scope_local_bind_their_tasks() {
     prints("s_far", || sh("weft volume rm s_far"));
     assert_eq!(shell(&lab, 2, "weft volume ls -q").ok(), "s_near");
 }
+
+/// Returns a cluster of two nodes with the global driver `nas`, whose volume `data` the service `db` uses on n2.
+fn with_global_volume(name: &str) -> Lab {
+    let lab = Lab::new(name, 2);
+    lab.hosts().for_each(private_directories);
+    lab.hosts().for_each(Host::start);
+    lab.found(1, 1);
+    (1..=2).for_each(|n| start_driver(&lab, n, "nas", "shared", "global"));
+    shell(&lab, 2, "weft volume create -d nas -o greeting=hello data").ok();
+    let create = "weft node update --availability pause n1
+        weft service create -q --name db --init --mount src=data,dst=/v $IMAGE sleep 1000
+        weft node update --availability active n1";
+    shell(&lab, 1, create).ok();
+    lab
+}
+
+#[test]
+fn node_that_has_never_used_a_global_volume_does_it_no_harm() {
+    let lab = with_global_volume("global-elsewhere");
+    let sh = |script: &str| shell(&lab, 1, script);
+    sh("weft run --rm -v old:/v $IMAGE touch /v/file; weft volume backup old -o old.tar").ok();
+    sh("weft service update -q --constraint-add node.hostname==n2 db").ok();
+    let twin = "weft service create -d --name twin --constraint node.hostname==n1 --mount src=data,dst=/v $IMAGE true";
+    for (script, refusal) in [
+        (
+            "weft volume restore data old.tar --node n1",
+            "has a plugin or mounts another file system on n2",
+        ),
+        (twin, "beside db"),
+        ("weft volume rm data", "in use on n2"),
+        ("weft volume rm -f data", "in use on n2"),
+    ] {
+        sh(script).refused(1, &[refusal]);
+        assert_eq!(sh("weft exec db cat /v/greeting").ok(), "hello", "{script}");
+    }
+    sh("weft service rm db").ok();
+    prints("data", || sh("weft volume rm data"));
+}
+
+#[test]
+fn task_gets_no_local_volume_while_its_plugin_is_away() {
+    let lab = with_global_volume("global-away");
+    let sh = |script: &str| shell(&lab, 1, script);
+    sh("kill $(cat /run/nas.pid); weft node update --availability drain n2").ok();
+    prints("nas", || sh("weft service ps --no-trunc db"));
+    assert_eq!(sh("weft volume ls -qf driver=local").ok(), "");
+    start_driver(&lab, 1, "nas", "shared", "global");
+    prints("n1", || {
+        sh(
+            "weft service ps -f desired-state=running --format '{{.Node}} {{.CurrentState}}' db | grep Running",
+        )
+    });
+    prints("hello", || sh("weft exec db cat /v/greeting"));
+}
+
+#[test]
+fn options_of_a_volume_on_the_node_are_judged_however_they_were_given() {
+    let lab = alone("options-known");
+    let sh = |script: &str| shell(&lab, 1, script);
+    start_driver(&lab, 1, "toy", "data", "local");
+    sh("weft cluster init --advertise-addr 10.99.0.1; mkdir files
+        weft volume create -o type=none -o o=bind -o device=$PWD/files bound")
+    .ok();
+    let of_plugin = "src=sized,dst=/v,volume-driver=toy,volume-opt=size";
+    for (name, mount) in [("one", "src=bound,dst=/v"), ("two", &format!("{of_plugin}=1"))] {
+        sh(&format!(
+            "weft service create -q --name {name} --init --mount {mount} $IMAGE sleep 1000"
+        ))
+        .ok();
+        let update =
+            format!("weft service update -d --force --update-order start-first {name} 2>&1");
+        prints("is updated stop-first", || sh(&update));
+    }
+    let changed = sh(&format!("weft service update -d --mount-add {of_plugin}=2 two 2>&1"));
+    changed.prints(&["volume sized exists on n1 with other options"]);
+}

@@ -7,7 +7,9 @@ use std::{fs, io};
 use serde::{Deserialize, Serialize};
 use weft_proto::file;
 
-use super::{Error, Locked, RECORD, Record, Volume, Volumes, discard, failed, sync};
+use super::{
+    Error, Locked, RECORD, Record, Volume, Volumes, discard, failed, summary::announce_change, sync,
+};
 
 /// Directory of a volume with one file for each container.
 const MOUNTS: &str = "mounts";
@@ -33,7 +35,11 @@ impl PluginMount {
             sync(directory.parent().unwrap_or(directory))?;
             file::replace(path, &serde_json::to_vec(self)?)
         };
-        file::blocking(save).map_err(failed("write", path))
+        file::blocking(save).inspect(|()| announce_change()).map_err(failed("write", path))
+    }
+
+    pub fn remove(path: &Path) -> Result<(), Error> {
+        fs::remove_file(path).inspect(|()| announce_change()).map_err(failed("remove", path))
     }
 }
 

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fs, time::Duration};
 use tokio::sync::{Notify, broadcast::error::RecvError};
 use weft_model::{object::NodeVolumes, spec::check_volume_name};
 
-use super::{Volumes, fill::is_empty};
+use super::{Volume, Volumes, fill::is_empty};
 
 /// Minimum time between two readings of all volumes.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -34,9 +34,7 @@ impl Volumes {
                 Ok(volume) if volume.is_anonymous() => {}
                 Ok(volume) if volume.global || !volume.options.is_empty() => {
                     if summary.mounted.len() < NodeVolumes::MAX {
-                        if !volume.global && !volume.is_tmpfs() {
-                            summary.defined.insert(name.clone());
-                        }
+                        self.classify(&volume, &mut summary);
                         summary.mounted.insert(name, NodeVolumes::digest(&volume.options));
                     }
                 }
@@ -61,6 +59,22 @@ impl Volumes {
             }
         }
         summary
+    }
+
+    /// Enters a volume that mounts another file system into the sets of its kind.
+    fn classify(&self, volume: &Volume, summary: &mut NodeVolumes) {
+        let name = &volume.name;
+        if volume.global {
+            summary.global.insert(name.clone(), volume.driver.clone());
+            if fs::read_dir(self.mounts_of(name)).is_ok_and(|mut mounts| mounts.next().is_some()) {
+                summary.held.insert(name.clone());
+            }
+        } else if !volume.is_tmpfs() {
+            summary.defined.insert(name.clone());
+            let is_remote = volume.driver.is_empty() && NodeVolumes::is_remote(&volume.options);
+            let kind = if is_remote { &mut summary.remote } else { &mut summary.on_disk };
+            kind.insert(name.clone());
+        }
     }
 
     /// Returns when a volume or the end of a container has made the summary differ from `known`.

@@ -17,7 +17,7 @@ use weft_worker_transfer::{
 };
 
 use super::{discard, on_volumes, scratch, status, users};
-use crate::api::{Sources, blocking};
+use crate::api::{Sources, blocking, volume_homes};
 
 const WITHOUT_SPACE: &str = "free some space, or choose another node with --node";
 
@@ -33,6 +33,10 @@ pub(super) async fn run(
     check_unused(&sources, &name).await?;
     let checked = name.clone();
     on_volumes(&sources, move |all| all.check_replaceable(&checked)).await?;
+    let known = name.clone();
+    if !on_volumes(&sources, move |all| Ok(all.get(&known).is_ok())).await? {
+        volume_homes::check_not_mounted(&sources, &name).await?;
+    }
     let scratch = scratch(&sources, WITHOUT_SPACE).await?;
     let (archive, input, _) = pipe();
     // After an error of the stream, the archive is incomplete.

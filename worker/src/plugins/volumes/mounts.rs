@@ -181,7 +181,7 @@ impl VolumeDrivers {
                 reply => drop(reply?),
             }
         }
-        Ok(fs::remove_file(file).map_err(failed("remove", file))?)
+        Ok(PluginMount::remove(file)?)
     }
 }
 
@@ -196,7 +196,7 @@ async fn mount_at(plugin: &Plugin, name: &str, file: &Path) -> Result<(), Error>
         Ok(reply) => plugin.parse::<Reply>(reply)?,
         Err(error) => {
             if !matches!(error, plugins::Error::NoReply { .. }) {
-                fs::remove_file(file).map_err(failed("remove", file))?;
+                PluginMount::remove(file)?;
             }
             return Err(error.into());
         }
