@@ -647,7 +647,9 @@ impl State {
             has_node_name: false,
             rules: match attachment.holder {
                 Holder::Task(task) => self.rules_of(self.task(task)?),
-                Holder::External(_) | Holder::Container(_) => None,
+                Holder::External(_) | Holder::Container(_) => {
+                    service.and_then(|id| self.rules_of_attachment(self.service(id)?))
+                }
             },
         })
     }

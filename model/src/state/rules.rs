@@ -25,6 +25,18 @@ impl State {
         rules
     }
 
+    /// Returns the rules of a namespace or machine that answers for a service. It has other ways out, so
+    /// it gets no egress rules.
+    pub(crate) fn rules_of_attachment(
+        &self,
+        service: &crate::Service,
+    ) -> Option<Arc<NetworkRules>> {
+        let rules = Some(&service.spec.rules).filter(|rules| rules.is_enforced())?;
+        let mut accept = rules.accept.clone()?;
+        accept.extend(self.device_rules(&service.spec.name));
+        Some(Arc::new(NetworkRules { accept: Some(accept), ..NetworkRules::default() }))
+    }
+
     fn listed_rules(&self, task: &Task) -> Option<Arc<NetworkRules>> {
         let Some(service) = self.service(task.service) else { return task.last_rules.clone() };
         let owner = service.spec.container.one_off.and_then(|id| self.service(id));

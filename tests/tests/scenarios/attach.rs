@@ -225,6 +225,17 @@ fn external_namespace_on_a_manager_is_a_backend_of_a_service() {
         if said.len() == 2 { Ok(said) } else { Err(format!("{said:?}")) }
     });
     assert_eq!(answers.len(), 2);
+    // Whoever has the name of a service has its rules.
+    lab.serve("guest", &["--network", "shop", "--constraint", "node.hostname==n2"]);
+    let guest = lab.host(2).container("guest");
+    guest.eventually("the backend answers", 10, |guest| guest.tcp("helper", 80));
+    lab.host(1).cli("service update -d --accept web:80 web").ok();
+    guest.eventually("the backend is closed", 10, |guest| match guest.tcp("helper", 80) {
+        Ok(answer) => Err(answer),
+        Err(_) => Ok(()),
+    });
+    client.tcp("helper", 80).expect("the rule allows it");
+    lab.host(1).cli("service rm guest").ok();
     // The owner ends the namespace without detaching it.
     server.kill().expect("child process");
     server.wait().expect("child process");
