@@ -4,11 +4,12 @@
 //! The kernel does not show who has set a parameter. The record is in the run directory, so it
 //! lasts as long as the values do: until the host reboots.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use super::{KernelError, sysctl};
-use crate::kernel::state::Family;
+use crate::kernel::state::{Family, Objects, put, setting};
 
 /// Parameters that enable forwarding, for IPv4 and IPv6.
 pub(crate) const FORWARD: [&str; 2] = ["net/ipv4/ip_forward", "net/ipv6/conf/all/forwarding"];
@@ -38,6 +39,21 @@ pub fn observe(run_dir: &Path) -> [Forwarding; 2] {
         false if forwards_nothing(path) => Forwarding::Off,
         false => Forwarding::ByOthers,
     })
+}
+
+/// Shows IPv6 forwarding as unfinished if `accept_ra` has returned to the value that we had replaced, as
+/// by `sysctl -p`. The next write of the parameter then repairs that.
+pub(crate) fn observe_advertisements(
+    run_dir: &Path,
+    wanted: &BTreeSet<String>,
+    objects: &mut Objects,
+) {
+    let path = FORWARD[Family::V6 as usize];
+    let record = fs::read_to_string(file(run_dir, path)).unwrap_or_default();
+    let mut replaced = record.lines().filter_map(|line| line.split_once(' '));
+    if wanted.contains(path) && replaced.any(|(own, _)| sysctl::read(own).as_deref() == Some("1")) {
+        put(objects, setting(path, "ignores advertisements"));
+    }
 }
 
 pub(crate) fn has_disabled_bridge_filter(run_dir: &Path) -> [bool; 2] {

@@ -178,6 +178,7 @@ impl LinuxKernel {
             put(&mut objects, Object::Wire(config));
         }
         sysctl::observe(&look.sysctls, &mut objects);
+        forwarding::observe_advertisements(&self.run_dir, &look.sysctls, &mut objects);
         if let Some(events) = &look.events {
             seen.reported = events.read(&mut self.host.route, &self.host.indexes)?;
             return Ok(objects);

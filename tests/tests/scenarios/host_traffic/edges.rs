@@ -75,10 +75,14 @@ fn reset_restores_the_parameters_that_changed_with_forwarding() {
     let before = read();
     n1.start();
     n1.cli("network create --ipv6 --subnet fd00:6::/64 six").ok();
-    eventually("IPv6 is forwarded", TIMEOUT, || {
+    let keeps_its_routes = || {
         let now = read();
         if now.contains("eth0/accept_ra:2") { Ok(()) } else { Err(now) }
-    });
+    };
+    eventually("IPv6 is forwarded", TIMEOUT, keeps_its_routes);
+    n1.sh("echo 1 >/proc/sys/net/ipv6/conf/eth0/accept_ra").ok();
+    n1.cli("network create another").ok();
+    eventually("the parameter is repaired", TIMEOUT, keeps_its_routes);
     n1.stop();
     let state = n1.state_dir().display().to_string();
     n1.weft(&["system", "reset", "--force", "--state-dir", &state]).ok();
