@@ -271,7 +271,9 @@ pub async fn member(worker: &Worker) -> facts::Member {
     let indexed = AssignmentIndex::new(&assignments);
     // If the routes cannot be read, no overlap is reported.
     let used = machine::used().unwrap_or_default().taken;
-    let subnets = indexed.networks.values().flat_map(|network| {
+    // A macvlan or ipvlan network is meant to have the subnet of the host's LAN.
+    let routed = indexed.networks.values().filter(|network| network.segment.is_none());
+    let subnets = routed.flat_map(|network| {
         network.subnets.iter().map(move |(subnet, _)| (network.name.clone(), *subnet))
     });
     let over = subnets.filter_map(|(name, subnet)| {
