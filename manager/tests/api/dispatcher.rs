@@ -399,8 +399,9 @@ async fn a_node_may_return_with_the_address_of_an_unreachable_one() {
     fixture.store.write(set(NodeState::Ready));
     let refused = fixture.connect(16);
     refused.hello_as("1", moved.clone()).await;
-    assert!(matches!(refused.end().await, SessionEnd::Refused(_)));
+    assert!(matches!(refused.end().await, SessionEnd::AddressTaken(_)));
     assert_eq!(fixture.sessions.heard().get(&WORKER), None, "who is refused is not in touch");
+    assert!(!fixture.store.view().node(WORKER).unwrap().in_touch());
     fixture.store.write(set(NodeState::Silent));
     let mut worker = fixture.connect(16);
     worker.hello_as("1", moved.clone()).await;
