@@ -53,6 +53,7 @@ pub(super) async fn run(core: Arc<Core>) {
     }
 }
 
+/// Returns whether a node can be relied on to keep a copy.
 fn stays(node: &Node) -> bool {
     node.state != NodeState::Down
         && (node.spec.availability != Availability::Drain || node.is_rebooting())
@@ -94,11 +95,11 @@ async fn replicate(core: &Core, state: &State) -> bool {
     let mut is_complete = true;
     for (image, holders) in holders {
         let nodes = answers.iter().map(|(node, _)| &**node);
-        let (sources, others): (Vec<_>, Vec<_>) =
-            nodes.partition(|node| holders.contains(&node.id));
-        let mut copies = sources.iter().filter(|node| stays(node)).count();
+        let (with_copy, targets): (Vec<_>, Vec<_>) =
+            nodes.filter(|node| stays(node)).partition(|node| holders.contains(&node.id));
+        let mut copies = with_copy.len();
         let mut failures = 0;
-        for target in others.into_iter().filter(|node| stays(node)) {
+        for target in targets {
             if copies >= COPIES || failures >= FAILURES {
                 break;
             }
@@ -108,6 +109,7 @@ async fn replicate(core: &Core, state: &State) -> bool {
                     info!(image, node, "copied an image that is in no registry");
                     copies += 1;
                 }
+                // The node is older than 0.5.0.
                 Err(status) if status.code() == Code::Unimplemented => {}
                 Err(status) => {
                     warn!(

@@ -1,5 +1,5 @@
-//! What the nodes report about volumes that mount other file systems. A mount by name alone does not
-//! tell which kind it has.
+//! Classifies volumes with options or plugins by the reports of the nodes, because a mount that has only
+//! a name does not show the volume's kind.
 
 use std::sync::Arc;
 
@@ -36,7 +36,8 @@ pub(crate) fn plugin_of<'a>(state: &'a State, mount: &Mount, node: &Node) -> Opt
     reports(state).find_map(|other| other.global.get(name)).map(String::as_str)
 }
 
-/// Names those plugins in the mounts. If one does not answer, the node would create a local volume.
+/// Sets the driver of each mount that [`plugin_of`] finds one for. Without it, a node whose plugin does
+/// not answer would create a local volume.
 pub fn name_plugins(state: &State, container: &mut Arc<ContainerSpec>, node: &Node) {
     for index in 0..container.mounts.len() {
         if let Some(plugin) = plugin_of(state, &container.mounts[index], node)

@@ -1,5 +1,5 @@
-//! Members of databases that keep their data in a path of the host. Other nodes may have the path too,
-//! on a network file system, so it binds a member only during a reboot or rebalance.
+//! Finds the host path in which a member of a database keeps its data. Other nodes may have the path too,
+//! on a network file system, so it binds the member only during a reboot or rebalance.
 
 use weft_model::{Node, Service, State, object::Slot};
 

@@ -68,7 +68,9 @@ fn one_download_serves_the_cluster_and_outlasts_tag_and_registry() {
 fn service_keeps_its_own_image_while_the_registry_is_away() {
     let lab = hosts("image-own", 2);
     lab.found(1, 0);
-    let (manager, builder, registry) = (lab.host(1), lab.host(2), lab.registry(5000));
+    let manager = lab.host(1);
+    let builder = lab.host(2);
+    let registry = lab.registry(5000);
     let name = format!("{}/web:1", registry.address);
     let file = lab.dir().join("stack.yml");
     let text = format!("services: {{web: {{image: '{name}', command: sleep 1, scale: 0}}}}");
