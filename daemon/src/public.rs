@@ -2,6 +2,7 @@
 //! translation.
 
 mod clash;
+mod interfaces;
 mod name;
 mod paths;
 mod reflect;
@@ -31,6 +32,7 @@ const ANSWER: Duration = Duration::from_secs(3);
 pub async fn run(node: Weak<Node>, joined: Arc<Joined>) {
     tokio::join!(
         clash::run(&node, &joined),
+        interfaces::run(&node, &joined),
         paths::run(&node, &joined),
         reflect::run(&node, &joined),
         name::run(&node, &joined)

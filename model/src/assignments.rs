@@ -11,6 +11,7 @@ mod discovery;
 mod fault;
 mod group;
 mod ingress;
+mod interfaces;
 mod items;
 mod labels;
 mod paths;
@@ -35,6 +36,7 @@ pub use self::{
     fault::{FaultItem, FaultedNode},
     group::Group,
     ingress::GatewayItem,
+    interfaces::InterfacesItem,
     items::Items,
     labels::{ServiceLabels, label_hash, label_key},
     paths::AddressItem,
@@ -128,9 +130,11 @@ pub struct ClusterItem {
     pub wireguard_port: u16,
     /// VTEPs of all nodes. VXLAN packets from other addresses are dropped.
     pub members: Arc<BTreeSet<IpAddr>>,
-    /// The other addresses of all nodes, for egress rules.
+    /// The other addresses of all nodes, for egress rules, except for those in `interfaces`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub host_addresses: Arc<BTreeSet<IpAddr>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub interfaces: BTreeMap<NodeId, InterfacesItem>,
     /// Addresses of all nodes, if one of them has a public address.
     #[serde(default, skip_serializing_if = "is_default")]
     pub addresses: BTreeMap<NodeId, AddressItem>,
@@ -515,15 +519,15 @@ impl State {
         let closed = self.nodes_without_vxlan();
         let key = label_key(cluster.id);
         let external = external.map(|label| labels::keyed_hash(&key, label));
+        let (host_addresses, interfaces) = self.interface_items();
         let item = ClusterItem {
             revoked_clients: self.revoked_clients().cloned().collect(),
             id: cluster.id,
             data_path_port: cluster.spec.data_path_port,
             wireguard_port: cluster.spec.wireguard_port,
             members: Arc::new(self.nodes().map(|node| node.description.data_path).collect()),
-            host_addresses: Arc::new(
-                self.nodes().flat_map(|node| node.description.other_addresses()).collect(),
-            ),
+            host_addresses: Arc::new(host_addresses),
+            interfaces,
             addresses: self.address_items(),
             no_vxlan: closed.map(|node| node.description.data_path).collect(),
             managers: self.manager_nodes().map(|node| node.description.address).collect(),

@@ -106,6 +106,7 @@ const ADVISORY: &[(&str, &str)] = &[
     ("ServiceNames", "audience"),
     ("RoutesItem", "draining"),
     ("ClusterItem", "host_addresses"),
+    ("ClusterItem", "interfaces"),
     ("Change", "host_addresses"),
     ("EndpointItem", "has_node_name"),
     // In the log, but only a default depends on it.

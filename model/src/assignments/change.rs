@@ -64,6 +64,7 @@ impl Change {
             wireguard_port,
             members,
             host_addresses,
+            interfaces,
             addresses,
             no_vxlan,
             managers,
@@ -74,7 +75,8 @@ impl Change {
         } = new;
         let same = (old.id, old.data_path_port, old.wireguard_port)
             == (*id, *data_path_port, *wireguard_port)
-            && (&old.addresses, &old.no_vxlan) == (addresses, no_vxlan)
+            && (&old.addresses, &old.interfaces, &old.no_vxlan)
+                == (addresses, interfaces, no_vxlan)
             && (&old.managers, &old.manager_ids, &old.revoked_clients, &old.roots)
                 == (managers, manager_ids, revoked_clients, roots);
         same.then(|| Self::Cluster {
@@ -144,6 +146,7 @@ mod tests {
     fn cluster(data_path_port: u16, numbers: &[u8]) -> Item {
         Item::Cluster(ClusterItem {
             host_addresses: Default::default(),
+            interfaces: Default::default(),
             id: ClusterId::from_bytes([1; 32]),
             data_path_port,
             wireguard_port: 51820,

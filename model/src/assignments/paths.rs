@@ -74,8 +74,9 @@ impl Assignments {
     }
 
     /// Uses the private addresses that were in use in `before`, also those of nodes that have got a
-    /// public address since.
+    /// public address since. Keeps the addresses at which nodes have answered, too.
     pub fn keep_paths(&mut self, before: &Self) {
+        self.keep_proofs(before);
         let former = before.addresses();
         let members = before.cluster().filter(|_| former.is_empty()).map(|it| &it.members);
         self.choose_paths(|id, item| {
@@ -122,7 +123,7 @@ impl Assignments {
         }
     }
 
-    fn cluster(&self) -> Option<&ClusterItem> {
+    pub fn cluster(&self) -> Option<&ClusterItem> {
         match self.items.get(&Key::Cluster)? {
             Item::Cluster(cluster) => Some(cluster),
             _ => None,

@@ -211,6 +211,7 @@ fn moved(node: &Pair<'_, Node>) -> bool {
         };
         known(old) != known(new)
             || old.description.host_addresses != new.description.host_addresses
+            || old.description.closed != new.description.closed
             || old.description.no_vxlan != new.description.no_vxlan
     })
 }

@@ -234,7 +234,7 @@ impl<'a> AssignmentIndex<'a> {
             vtep: node.data_path,
             port: cluster.data_path_port,
             members: BTreeSet::clone(&cluster.members),
-            hosts: BTreeSet::clone(&cluster.host_addresses),
+            hosts: cluster.hosts(node.id),
         };
         let networks = self
             .networks

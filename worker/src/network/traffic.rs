@@ -243,6 +243,6 @@ pub(crate) fn node_addresses(index: &AssignmentIndex<'_>) -> BTreeSet<IpAddr> {
         .flatten()
         .filter_map(|it| crate::host::facts::ip(it.address?));
     let gateways = index.networks.values().flat_map(|it| &it.subnets).map(|(_, gateway)| *gateway);
-    let others = index.cluster.iter().flat_map(|cluster| cluster.host_addresses.iter().copied());
-    own.chain(gateways).chain(index.members()).chain(others).collect()
+    let others = index.cluster.zip(index.node).map(|(cluster, node)| cluster.hosts(node.id));
+    own.chain(gateways).chain(index.members()).chain(others.unwrap_or_default()).collect()
 }

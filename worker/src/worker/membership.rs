@@ -1,6 +1,11 @@
 //! Joining and leaving a cluster.
 
-use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
+use std::{
+    net::{IpAddr, SocketAddr},
+    path::Path,
+    sync::Arc,
+    time::Duration,
+};
 
 use tokio::sync::watch;
 use weft_identity::LiveIdentity;
@@ -202,6 +207,17 @@ impl Worker {
         });
         if let Some(Err(error)) = changed.map(|assignments| self.cache.amend(&assignments)) {
             tracing::warn!(%error, "failed to save the paths to other nodes");
+        }
+    }
+
+    /// Lets egress rules take a private address for that of a node beyond a NAT.
+    pub fn prove_address(&self, node: NodeId, address: IpAddr) {
+        self.assigned.send_modify(|(_, assignments)| {
+            Arc::make_mut(assignments).prove_address(node, address);
+        });
+        let assignments = Arc::clone(&self.assigned.borrow().1);
+        if let Err(error) = self.cache.amend(&assignments) {
+            tracing::warn!(%error, "failed to save the addresses of other nodes");
         }
     }
 

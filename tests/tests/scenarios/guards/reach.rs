@@ -2,6 +2,8 @@
 
 use weft_tests::{Lab, TIMEOUT, eventually};
 
+use crate::public_addresses::{FIRST, join};
+
 #[test]
 fn a_prefix_opens_no_address_of_a_node() {
     let lab = Lab::new("node-addresses", 2);
@@ -18,6 +20,37 @@ fn a_prefix_opens_no_address_of_a_node() {
 
     lab.host(1).cli("service update -q --egress-add host:2377 app").ok();
     eventually("the node is open", TIMEOUT, || reaches("10.99.0.101 2377"));
+}
+
+#[test]
+fn beyond_a_nat_a_private_address_is_a_node_only_if_the_node_answers_there() {
+    let lab = Lab::new("two-sides", 2);
+    let home = lab.site(2);
+    home.place(2, FIRST);
+    lab.host(1).sh("ip address add 10.99.0.101/24 dev eth0").ok();
+    // The address of a machine beside n1.
+    lab.host(2).sh("ip address add 10.99.0.77/32 dev eth0").ok();
+    lab.outside("ip address add 10.99.0.77/24 dev br0").ok();
+    lab.hosts().for_each(|host| host.start());
+    lab.found(1, 0);
+    join(&lab, 2, "worker", "10.99.0.1:2377").ok();
+    lab.nodes_ready(2);
+    let _server = lab.outside_server(7000);
+    lab.host(1).cli("network create -d overlay --opt encrypted net").ok();
+    lab.serve("app", &["--network=net", "--mode=global", "--egress=10.99.0.0/24"]);
+    let reaches = |host: usize, place: &str| {
+        lab.host(host).container("app").sh(&format!("nc -w 1 {place} -e true")).text()
+    };
+    eventually("the neighbour is open", TIMEOUT, || reaches(1, "10.99.0.77 7000"));
+    eventually("the outside is open", TIMEOUT, || reaches(2, "10.99.0.254 7000"));
+    eventually("the node is closed", TIMEOUT, || match reaches(2, "10.99.0.101 2377") {
+        Ok(_) => Err("it answers".to_owned()),
+        Err(_) => Ok(()),
+    });
+
+    lab.host(1).cli("service update -q --egress-rm 10.99.0.0/24 --egress-add host app").ok();
+    eventually("the node is open", TIMEOUT, || reaches(2, "10.99.0.101 2377"));
+    assert!(reaches(1, "10.99.0.77 7000").is_err());
 }
 
 #[test]

@@ -98,6 +98,7 @@ mod tests {
     fn cluster() -> Item {
         Item::Cluster(ClusterItem {
             host_addresses: Default::default(),
+            interfaces: Default::default(),
             id: ClusterId::from_bytes([9; 32]),
             data_path_port: 4789,
             wireguard_port: 51_820,
