@@ -18,6 +18,9 @@ pub const CONTAINER_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// or a directory, of at most [`CONTAINER_BYTES_MAX`].
 pub const ARCHIVE_LABEL: &str = "weft.archive";
 pub const ARCHIVE_ROOT: &str = "content";
+/// Label of a config whose content of this number was stored for a one-off command, or by another
+/// deployment that leaves the services as they are.
+pub const UNDEPLOYED_LABEL: &str = "weft.undeployed";
 /// Maximum length of a name, as in Docker.
 const NAME_MAX: usize = 64;
 
@@ -151,13 +154,21 @@ pub struct Secret {
     pub number: u64,
     /// The newest content.
     pub data: SecretData,
-    /// Earlier contents that a service, its previous spec or a starting task refers to.
+    /// Earlier contents that a service, its previous spec or a task that may start refers to.
     pub earlier: BTreeMap<u64, SecretData>,
 }
 
 impl Secret {
     pub fn newest(&self) -> SecretVersion {
         SecretVersion { id: self.id, number: self.number }
+    }
+
+    /// Returns whether the newest content has the [`UNDEPLOYED_LABEL`].
+    pub fn is_undeployed(&self) -> bool {
+        self.spec
+            .labels
+            .get(UNDEPLOYED_LABEL)
+            .is_some_and(|number| number.parse() == Ok(self.number))
     }
 
     /// Returns whether a route of the service uses this secret.

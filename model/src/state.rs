@@ -38,6 +38,7 @@ mod policy;
 mod predefined;
 mod rebalance;
 mod root;
+mod rotation;
 mod route;
 mod rules;
 mod runs;

@@ -1,6 +1,7 @@
 //! `weft secret ...` and `weft config ...`
 
 use std::{
+    collections::BTreeMap,
     fs::File,
     io::{self, Read as _},
     path::Path,
@@ -145,9 +146,14 @@ impl Secrets<'_> {
         let what = what(&self.command("update"), &args.name);
         let data = args.file.map(|file| self.read(&what, &file)).transpose()?;
         let before = self.get("update", &args.name).await?;
+        let mut former = BTreeMap::new();
         if data.is_some() {
             let users = before.services.keys().cloned().collect();
             super::unnamed_volumes::of_services(self.client, users, context).await?;
+            for service in service::all(self.client, &what).await? {
+                let name = service.spec.as_ref().map(|spec| spec.name.clone()).unwrap_or_default();
+                former.insert(name, service);
+            }
         }
         let request = v1::UpdateSecretRequest {
             kind: self.wire_kind(),
@@ -162,21 +168,25 @@ impl Secrets<'_> {
         let mut users =
             call!(self.client, &what, secrets.update(request))?.secret.unwrap_or_default().services;
         context.line(&args.name)?;
-        users.retain(|name, version| before.services.get(name) != Some(version));
         let secret_name = before.spec.unwrap_or_default().name;
         let mut targets = Vec::new();
+        for (name, version) in &users {
+            // The same command may have run before, and its update may have paused.
+            let repeated = former.get(name).filter(|_| before.services.get(name) == Some(version));
+            let unfinished = repeated.filter(|service| is_rolling_out(service, &secret_name));
+            targets.extend(
+                unfinished.map(|service| Target::new(service.clone(), None, Goal::Converge)),
+            );
+        }
+        users.retain(|name, version| before.services.get(name) != Some(version));
         for name in users.keys() {
             if !args.wait.quiet {
                 writeln!(context.err, "Updating service {name}")?;
             }
             let found = service::get(self.client, "service", name).await?;
             // A secret of routes alone starts no update, so the status is that of an earlier one.
-            let container = found.spec.as_ref().and_then(|spec| spec.container.as_ref());
-            let mut files = container
-                .into_iter()
-                .flat_map(|container| container.secrets.iter().chain(&container.configs));
-            if files.any(|file| file.source == secret_name) {
-                targets.push(Target::new(found, None, Goal::Converge));
+            if version_in(found.spec.as_ref(), &secret_name).is_some() {
+                targets.push(Target::new(found, former.get(name), Goal::Converge));
             }
         }
         if args.wait.detach {
@@ -203,4 +213,19 @@ impl Secrets<'_> {
         let answer = call!(self.client, &self.command("prune"), secrets.prune(request))?;
         print_removed(&format!("Deleted {}s:", capitalize(word)), &answer.removed, context)
     }
+}
+
+/// Returns the version of a secret or config that the tasks of a spec get.
+fn version_in(spec: Option<&v1::ServiceSpec>, name: &str) -> Option<u64> {
+    let container = spec?.container.as_ref()?;
+    let mut files = container.secrets.iter().chain(&container.configs);
+    files.find(|file| file.source == name).map(|file| file.content_version)
+}
+
+/// Returns whether an unfinished update gives a service another content of a secret or config.
+fn is_rolling_out(service: &v1::Service, name: &str) -> bool {
+    let state = service.update_status.as_ref().map(|status| status.state.as_str());
+    matches!(state, Some("updating" | "paused"))
+        && version_in(service.previous_spec.as_ref(), name)
+            != version_in(service.spec.as_ref(), name)
 }

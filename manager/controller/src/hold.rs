@@ -69,17 +69,17 @@ pub fn failure<'a>(state: &'a State, step: &'a Service) -> Option<&'a Task> {
     ended.filter(is_last).min_by_key(|task| task.status.since)
 }
 
-/// Returns whether a service makes the same tasks as in a release.
-fn has_same(release: &StackRelease, present: &Service) -> bool {
+/// Returns whether a service makes the same tasks as in a release, apart from rotations.
+pub fn has_same(state: &State, release: &StackRelease, present: &Service) -> bool {
     let released = release.services.iter().find(|spec| spec.name == present.spec.name);
-    released.is_some_and(|spec| spec.makes_same_tasks(&present.spec))
+    released.is_some_and(|spec| spec.makes_same_tasks(state.as_released(&present.spec)))
 }
 
 /// Returns whether a step has failed, while a service has the spec of a release with an earlier one.
 pub(crate) fn is_of_later_release(state: &State, step: &Service, service: &Service) -> bool {
     let releases = state.stack_releases(stack::name(&service.spec.labels).unwrap_or_default());
     let is_earlier = |release: &StackRelease| {
-        !release.failed && has_same(release, service) && !has_same(release, step)
+        !release.failed && has_same(state, release, service) && !has_same(state, release, step)
     };
     releases.iter().any(is_earlier) && failure(state, step).is_some()
 }
@@ -101,7 +101,8 @@ pub(crate) fn is_given_up(state: &State, step: &Service) -> bool {
 pub(crate) fn awaited<'a>(state: &'a State, service: &'a Service) -> Option<&'a Service> {
     let states = [UpdateState::Updating, UpdateState::Paused];
     let update = service.update.as_ref().filter(|it| states.contains(&it.state))?;
-    let (old, new) = (&service.previous.as_ref()?.container, &service.spec.container);
+    let old = &state.as_released(service.previous.as_ref()?).container;
+    let new = &state.as_released(&service.spec).container;
     // After a failed release, the program that serves can still be restarted and configured.
     let release = stack::name(&service.spec.labels).and_then(|it| state.stack_releases(it).last());
     let is_released = || {
@@ -123,11 +124,11 @@ pub(crate) fn awaited_by_schedule<'a>(state: &'a State, job: &'a Service) -> Opt
     job.runs?;
     let (last, earlier) = state.stack_releases(stack::name(&job.spec.labels)?).split_last()?;
     let serving = earlier.iter().rfind(|release| !release.failed)?;
-    if !has_same(last, job) || has_same(serving, job) {
+    if !has_same(state, last, job) || has_same(state, serving, job) {
         return None;
     }
-    let open =
-        steps_of(state, job).filter(|step| has_same(last, step) && !is_complete(state, step));
+    let open = steps_of(state, job)
+        .filter(|step| has_same(state, last, step) && !is_complete(state, step));
     open.min_by_key(|step| failure(state, step).is_none())
 }
 

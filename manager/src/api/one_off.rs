@@ -56,6 +56,10 @@ pub(super) async fn run(
             in_project: given.is_some() && of.in_project,
             ..ServiceSpec::replicated(&name, 1, container_of(&service, &of.container, request)?)
         };
+        // The command is like the job's next run.
+        if given.is_none() && of.mode.is_job() {
+            state.take_newest_secrets(&mut spec);
+        }
         state.choose_default_network(&mut spec, Some(of));
         state.confine(&mut spec);
         Ok(Command::CreateService { id, spec: Arc::new(spec), vips: BTreeMap::new() })

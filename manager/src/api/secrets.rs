@@ -85,6 +85,9 @@ impl SecretService for Api {
             let mut labels = secret.spec.labels.clone();
             labels.retain(|key, _| !request.label_rm.contains(key));
             labels.extend(request.label_add.clone());
+            if request.data.is_some() {
+                labels.remove(weft_model::secret::UNDEPLOYED_LABEL);
+            }
             let is_new = request.data.as_ref().is_some_and(|data| data[..] != *secret.data.bytes());
             if request.refuse_other_stack && is_new {
                 super::owner::check_owner(&secret.spec.labels, &labels, super::owner::EXTERNAL)?;
@@ -107,10 +110,15 @@ impl SecretService for Api {
         request: Request<v1::RemoveSecretRequest>,
     ) -> Answer<v1::RemoveSecretResponse> {
         let request = request.into_inner();
+        let manager = self.manager()?;
+        let mut notices = Vec::new();
         let choice = |state: &State, _: &mut dyn IdSource| {
-            Ok(Command::RemoveSecret { id: find(state, request.kind, &request.secret)?.id })
+            let secret = find(state, request.kind, &request.secret)?;
+            notices = unfinished_updates(state, &secret);
+            Ok(Command::RemoveSecret { id: secret.id })
         };
-        let (secret_id, _) = self.manager()?.decide(named(&request)?, choice).await?;
+        let (secret_id, _) = manager.decide(named(&request)?, choice).await?;
+        manager.warn(notices);
         Ok(Response::new(v1::RemoveSecretResponse { secret_id }))
     }
 
@@ -132,6 +140,20 @@ impl SecretService for Api {
         let removed = pruned(outcome)?.into_iter().map(name_of).collect();
         Ok(Response::new(v1::PruneSecretsResponse { removed }))
     }
+}
+
+/// Returns a notice for each service that needs a secret only for the slots that its update has not reached.
+fn unfinished_updates(state: &State, secret: &Secret) -> Vec<String> {
+    let users =
+        state.services().filter(|own| own.specs_in_use().any(|spec| secret.is_used_by(spec)));
+    let notices = users.map(|service| {
+        format!(
+            "the update of {} is not complete: without {}, its old tasks cannot start again, and it \
+             cannot be rolled back",
+            service.spec.name, secret.spec.name
+        )
+    });
+    notices.collect()
 }
 
 pub(super) fn create(wire: &v1::SecretSpec, ids: &mut dyn IdSource) -> Result<Command, Status> {

@@ -1,5 +1,6 @@
 //! The stack API. All changes of a call are decided on a draft, and become one log entry.
 
+mod contents;
 mod deploy;
 mod history;
 mod hosts;
@@ -67,8 +68,9 @@ impl StackService for Api {
                 super::guards::unenforced(&manager, &present, node)?
             ))
         }));
+        let changes = answer.iter().flat_map(|(_, changes)| changes);
         let wait = (!request.plan).then(|| v1::WaitDeploymentRequest {
-            services: request.services.iter().map(|spec| spec.name.clone()).collect(),
+            services: wait::services(&request, changes),
             // Before a retry, the deployment may already have been rolled back.
             since: answer.is_some().then(|| weft_proto::convert::value::timestamp(began)),
             restricted: manager.restrictions(),

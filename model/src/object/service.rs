@@ -112,10 +112,14 @@ impl Service {
 
     /// Returns the spec, and the previous one until the update is complete: it may be rolled back.
     pub fn specs_in_use(&self) -> impl Iterator<Item = &ServiceSpec> {
-        let updating = self.update.as_ref().is_some_and(|update| {
+        self.previous.as_deref().filter(|_| self.is_updating()).into_iter().chain([&*self.spec])
+    }
+
+    /// Returns whether an update or rollback is under way or paused.
+    pub fn is_updating(&self) -> bool {
+        self.update.as_ref().is_some_and(|update| {
             !matches!(update.state, UpdateState::Completed | UpdateState::RollbackCompleted)
-        });
-        self.previous.as_deref().filter(|_| updating).into_iter().chain([&*self.spec])
+        })
     }
 
     /// Returns whether this is a job that gets no tasks until its next run.

@@ -1,7 +1,7 @@
 //! Schema level that all members of the cluster support. Nodes of 0.1.0 can join as long as the
 //! cluster uses no newer feature; the first use of one raises the level permanently.
 
-use super::State;
+use super::{State, rotation::ROTATIONS};
 use crate::{
     command::{Applied, Command, Proposal},
     object::{Node, NodeDescription, PUBLIC_ADDRESSES, Service},
@@ -145,6 +145,9 @@ impl State {
                 PASSWORDS_BEHIND_PROXIES,
                 "a password on a route without TLS".to_owned(),
             ));
+        }
+        if !is_above(ROTATIONS) && self.meets_rotation(proposal) && self.supports(ROTATIONS) {
+            return Some((ROTATIONS, "a new content during a release".to_owned()));
         }
         if !is_above(DEVICE_MOVES)
             && proposal.commands.iter().any(|it| matches!(it, Command::MoveDevice { .. }))

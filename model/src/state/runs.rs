@@ -47,13 +47,6 @@ impl State {
         Ok(Applied::of(id))
     }
 
-    /// New contents are not rolled out to a job; its next run takes them.
-    pub fn take_newest_secrets(&self, job: &mut ServiceSpec) {
-        for usage in &mut job.container.secrets {
-            usage.version = usage.version.and_then(|old| Some(self.secret(old.id)?.newest()));
-        }
-    }
-
     pub(super) fn skip_job(
         &mut self,
         id: ServiceId,

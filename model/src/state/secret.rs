@@ -5,11 +5,11 @@ use std::{
     sync::Arc,
 };
 
-use super::{State, expect_version, not_found};
+use super::{State, expect_version, not_found, rotation::ROTATIONS};
 use crate::{
     command::{Applied, UpdateKind},
     id::{SecretId, ServiceId},
-    object::{Meta, Service},
+    object::{Meta, Service, Task},
     rejected::Rejected,
     secret::{
         CONTAINER_BYTES_MAX, Secret, SecretData, SecretKind, SecretSpec, SecretUse, SecretVersion,
@@ -169,8 +169,14 @@ impl State {
         }
         let specs =
             self.services().flat_map(|service| service.previous.iter().chain([&service.spec]));
-        let starting = self.tasks().filter(|task| task.is_starting()).map(|task| &*task.container);
-        let containers = specs.map(|spec| &spec.container).chain(starting);
+        // The slots that an update has not reached start again with the spec of their last task.
+        let may_return = |task: &Task| {
+            self.level >= ROTATIONS
+                && self.service(task.service).is_some_and(|own| own.is_updating())
+        };
+        let tasks = self.tasks().filter(|task| task.is_starting() || may_return(task));
+        let containers =
+            specs.map(|spec| &spec.container).chain(tasks.map(|task| &*task.container));
         let mut used: BTreeSet<_> = containers.flat_map(|spec| spec.secret_versions()).collect();
         // The rollback of a stack restores its configs, but no password that was replaced.
         let released = self.released_specs().flat_map(|spec| &spec.container.secrets);

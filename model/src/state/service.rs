@@ -89,7 +89,7 @@ impl State {
             next.rebalance.clear();
         }
         if replaces && kind == UpdateKind::Rollback {
-            self.note_taken_back(&service);
+            self.note_taken_back(&service, spec);
         }
         if service.spec.primary_check != spec.primary_check {
             self.pass_on_primary_check(&next);
@@ -141,14 +141,18 @@ impl State {
         expect: Option<u64>,
         status: &UpdateStatus,
     ) -> Result<Applied, Rejected> {
-        self.edit_service(id, |service| {
+        let applied = self.edit_service(id, |service| {
             expect_version("spec of service", &service.spec.name, expect, service.spec_version)?;
             service.update = Some(status.clone());
             if status.completed.is_some() {
                 service.rebalance.clear();
             }
             Ok(())
-        })
+        })?;
+        if status.completed.is_some() && self.level >= super::rotation::ROTATIONS {
+            self.drop_unused_contents();
+        }
+        Ok(applied)
     }
 
     pub(super) fn set_stopped(

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use super::State;
+use super::{State, rotation::ROTATIONS};
 use crate::{
     command::Applied,
     object::{Service, StackRelease},
@@ -66,13 +66,20 @@ impl State {
             all.remove(usize::from(!all[0].failed && all[1..].iter().all(|it| it.failed)));
         }
         let services = self.stack_services(stack).map(|it| Arc::clone(&it.spec)).collect();
+        let mut objects = self.stack_objects(stack);
+        // A rollback keeps a secret that was changed by hand, so the next deployment must still warn.
+        if let Some(last) = all.last().filter(|_| restores.is_some() && self.level >= ROTATIONS) {
+            for (key, version) in objects.iter_mut().filter(|(key, _)| key.starts_with("secret ")) {
+                *version = last.objects.get(key).copied().unwrap_or(*version);
+            }
+        }
         all.push(StackRelease {
             number,
             time,
             restores,
             failed: false,
             services,
-            objects: self.stack_objects(stack),
+            objects,
             actor: self
                 .note()
                 .filter(|_| time == self.now)
@@ -86,8 +93,11 @@ impl State {
 
     /// Marks the newest release as failed if it has the service's spec. The next update of the service would
     /// erase the trace of its rollback.
-    pub(super) fn note_taken_back(&mut self, service: &Service) {
-        let spec = &service.spec;
+    pub(super) fn note_taken_back(&mut self, service: &Service, restored: &ServiceSpec) {
+        let leaves_release =
+            self.level >= ROTATIONS && !self.are_of_one_release(&service.spec, restored);
+        let spec = if leaves_release { self.as_released(&service.spec) } else { &service.spec };
+        let spec = &spec.clone();
         // Each deployment that has amended the update is a release with the same tasks.
         let may_be_amended =
             service.release_on_trial().is_some() && self.level >= ServiceSpec::AMEND_LEVEL;

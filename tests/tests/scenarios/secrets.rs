@@ -1,5 +1,7 @@
 //! Secrets and configs: their files in containers, their versions, and where they must not appear.
 
+mod rotation;
+
 use std::{fs, time::Duration};
 
 use weft_tests::{Lab, Output, eventually};

@@ -169,8 +169,10 @@ impl Deployed {
             return remove::warn_in_use(&in_use, context);
         }
         let (mut after, mut ordered) = (services(client, what).await?, Vec::new());
-        for spec in &request.services {
-            in_start_order(&spec.name, &mut after, &mut ordered);
+        // The managers add the services that have got a new content of a secret or config.
+        let others = expected.services.iter().filter(|_| request.run_of.is_empty());
+        for name in request.services.iter().map(|spec| &spec.name).chain(others) {
+            in_start_order(name, &mut after, &mut ordered);
         }
         let target = |(name, service)| {
             Target::new(service, before.get::<String>(&name), Goal::Converge).expecting(&expected)

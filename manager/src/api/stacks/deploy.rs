@@ -30,7 +30,7 @@ use crate::{
         by_hand,
         networks::{self, Allocated},
         owner::{EXTERNAL, check_owner},
-        plan, route_certificates, routes, secrets, services,
+        plan, route_certificates, routes, services,
     },
     store::MAX_PROPOSAL_BYTES,
 };
@@ -69,11 +69,10 @@ impl Draft {
             self.network(wire, ids, allocated).map_err(about("network", &wire.name))?;
         }
         // The services of the request get new contents together with their other changes.
-        let rolls = |user: &Service| {
-            !request.no_recreate && !names.contains(&key("service", &user.spec.name))
-        };
+        let is_deployed = |user: &Service| names.contains(&key("service", &user.spec.name));
         for wire in &request.secrets {
-            self.secret(wire, rolls, ids).map_err(about(kind_of(wire), &wire.name))?;
+            self.secret(wire, request, is_deployed, ids)
+                .map_err(about(kind_of(wire), &wire.name))?;
         }
         self.check_size()?;
         let before = self.state.clone();
@@ -227,37 +226,6 @@ impl Draft {
         network_difference(&present, &spec).map_or(Ok(()), |key| Err(immutable(key)))
     }
 
-    fn secret(
-        &mut self,
-        wire: &v1::SecretSpec,
-        rolls: impl Fn(&Service) -> bool,
-        ids: &mut dyn IdSource,
-    ) -> Result<(), Status> {
-        let spec = convert::secret::spec_of(wire).map_err(|error| invalid(&error))?;
-        let present = self.state.secrets(spec.kind).find(|one| one.spec.name == spec.name).cloned();
-        let Some(present) = present else {
-            return self
-                .apply(secrets::create(wire, ids)?, change(Create, kind_of(wire), &wire.name));
-        };
-        if present.spec.template != spec.template {
-            return Err(immutable("template_driver"));
-        }
-        let data = Some(&wire.data[..]).filter(|data| *data != present.data.bytes());
-        let owner = stack::name(&present.spec.labels);
-        // As in Docker, the same content may be shared with another stack, or be created by hand.
-        let shared = owner.is_some() && owner != stack::name(&spec.labels);
-        if data.is_some() {
-            check_owner(&present.spec.labels, &spec.labels, EXTERNAL)?;
-        } else if shared || present.spec.labels == spec.labels {
-            return Ok(());
-        }
-        let note = if data.is_some() { "new content" } else { "labels" }.to_owned();
-        let (command, updates) =
-            secrets::update(&self.state, &present, None, spec.labels, data, rolls)?;
-        self.apply(command, v1::StackChange { note, ..change(Update, kind_of(wire), &wire.name) })?;
-        updates.into_iter().try_for_each(|update| self.apply_silently(update).map(drop))
-    }
-
     fn services(
         &mut self,
         all: &[v1::ServiceSpec],
@@ -384,7 +352,7 @@ fn replacement(present: &Service, mut spec: v1::ServiceSpec) -> v1::UpdateServic
     }
 }
 
-fn kind_of(secret: &v1::SecretSpec) -> &'static str {
+pub(super) fn kind_of(secret: &v1::SecretSpec) -> &'static str {
     if secret.kind() == v1::SecretKind::Config { "config" } else { "secret" }
 }
 
@@ -411,7 +379,7 @@ pub(super) fn about(kind: &str, name: &str) -> impl Fn(Status) -> Status {
     move |status| convert::details::with_subject(&status, format!("{kind} {name:.100}"))
 }
 
-fn immutable(key: &str) -> Status {
+pub(super) fn immutable(key: &str) -> Status {
     let hint = "give it another `name`, and deploy with --prune";
     hinted(Code::FailedPrecondition, format!("`{key}` cannot be changed"), Some(hint))
 }

@@ -7,6 +7,7 @@ use weft_manager_controller::hold;
 use weft_model::{
     Command, Service, State,
     object::{StackRelease, UpdateState},
+    secret::SecretKind,
     spec::ServiceSpec,
     stack,
 };
@@ -30,7 +31,14 @@ fn progress(state: &State, stack: &str) -> Option<Progress> {
     let release = state.stack_releases(stack).last()?;
     let of_service = |service: &Service| {
         let released = release.services.iter().find(|it| it.name == service.spec.name)?;
-        let is_kept = released.makes_same_tasks(&service.spec);
+        // The update of a rotation says nothing about the release, unless it continues that of the release.
+        let is_rotation = service
+            .previous
+            .as_ref()
+            .is_some_and(|previous| state.are_of_one_release(previous, &service.spec));
+        let is_kept = released.makes_same_tasks(&service.spec)
+            || (hold::has_same(state, release, service)
+                && (service.spec.mode.is_job() || !is_rotation));
         if service.spec.mode.is_job() {
             let has_run = is_kept && release.restores.is_none() && hold::is_awaited(state, service);
             return hold::failure(state, service).filter(|_| has_run).map(|_| Progress::Failed);
@@ -71,7 +79,7 @@ pub(super) fn to_wire(
     let is_broken = state.stack_services(stack).any(|service| broken.contains(&service.id));
     let restored = all[..all.len() - 1]
         .iter()
-        .rposition(|release| has_failed && !release.failed && runs(state, release));
+        .rposition(|release| has_failed && !release.failed && runs(state, state, release));
     let one = |(at, release): (usize, &StackRelease)| {
         let word = match (at + 1 == all.len())
             .then(|| progress(state, stack).unwrap_or(Progress::Current))
@@ -127,12 +135,17 @@ impl Draft {
                 Command::SetStopped { .. }
                     | Command::SetNextImage { .. }
                     | Command::BindHost { .. }
-            )
+            ) && !(request.no_recreate && matches!(command, Command::UpdateSecret { .. }))
         });
         for stack in stacks.into_iter().filter(|_| before.supports(StackRelease::LEVEL)) {
-            let (last, objects) =
-                (before.stack_releases(stack).last(), before.stack_objects(stack));
+            let last = before.stack_releases(stack).last();
+            let mut objects = before.stack_objects(stack);
             if let Some(last) = last {
+                // Those were not changed by hand.
+                for config in before.secrets(SecretKind::Config).filter(|one| one.is_undeployed()) {
+                    let key = format!("config {}", config.spec.name);
+                    objects.extend(last.objects.get(&key).map(|version| (key.clone(), *version)));
+                }
                 self.changes.iter_mut().for_each(|change| note_undone(change, last, &objects));
             } else if has_changes && before.stack_services(stack).next().is_some() {
                 // The first deployment after an upgrade can be rolled back, too.
@@ -150,9 +163,10 @@ impl Draft {
         let has_failed = match progress(before, stack) {
             None | Some(Progress::Current) => false,
             // A release that was given up halfway is no place to return to.
-            Some(Progress::Paused | Progress::Updating) => {
-                !before.stack_releases(stack).last().is_some_and(|last| runs(&self.state, last))
-            }
+            Some(Progress::Paused | Progress::Updating) => !before
+                .stack_releases(stack)
+                .last()
+                .is_some_and(|last| runs(before, &self.state, last)),
             Some(Progress::Failed) => true,
         };
         let after_failure = has_failed
@@ -161,11 +175,16 @@ impl Draft {
     }
 }
 
-/// Returns whether the services have the tasks of a release. No rollback undoes a step.
-fn runs(state: &State, release: &StackRelease) -> bool {
+/// Returns whether the services have the tasks of a release. No rollback undoes a step. A content that is
+/// new since `before` is no rotation, but part of a release that is not recorded yet.
+fn runs(before: &State, state: &State, release: &StackRelease) -> bool {
     release.services.iter().all(|spec| {
         state.service_named(&spec.name).is_some_and(|service| {
+            let was_rotated = before.service(service.id).is_some_and(|old| {
+                old.spec.makes_same_tasks(&service.spec) && hold::has_same(before, release, old)
+            });
             spec.makes_same_tasks(&service.spec)
+                || was_rotated
                 || spec.mode.is_job()
                 || hold::is_awaited(state, service)
         })

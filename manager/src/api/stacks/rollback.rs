@@ -89,7 +89,7 @@ impl Draft {
                 None => Some(format!(
                     "{name} is not in that release, and stays: weft service rm {name}"
                 )),
-                Some(old) => (runs_at_once(old) && !old.makes_same_tasks(&service.spec))
+                Some(old) => (runs_at_once(old) && !before.are_of_one_release(old, &service.spec))
                     .then(|| format!("the rollback does not undo what job {name} has done")),
             }
         });
@@ -158,8 +158,15 @@ impl Draft {
         ids: &mut dyn IdSource,
     ) -> Result<(), Status> {
         let (state, mut spec) = (&self.state, released.clone());
+        let present = state.service_named(&spec.name);
         for usage in spec.container.secrets.iter_mut().filter(|it| it.kind == SecretKind::Secret) {
-            usage.version = Some(resolve::secret(state, usage.kind, &usage.source)?.newest());
+            let newest = resolve::secret(state, usage.kind, &usage.source)?.newest();
+            // A content from which the service was rolled back would fail again.
+            let kept =
+                present.filter(|service| state.has_failed_with(&service.spec, newest)).and_then(
+                    |own| own.spec.container.secret_versions().find(|own| own.id == newest.id),
+                );
+            usage.version = Some(kept.unwrap_or(newest));
         }
         state.confine(&mut spec);
         let is_released_with = |other: &ServiceSpec| {
@@ -169,7 +176,6 @@ impl Draft {
                 .any(|then| then.name == other.name && !then.is_rival_of(released))
         };
         writers::claim(state, &mut spec, &is_released_with).map_err(|error| refused(&error))?;
-        let present = state.service_named(&spec.name);
         let vips = state.choose_vips(&spec, &present.map(|it| it.vips.clone()).unwrap_or_default());
         let vips = vips.map_err(|error| refused(&error))?;
         let Some(present) = present else {
@@ -190,6 +196,7 @@ impl Draft {
         let (id, mut change) = (present.id, change(StackAction::Update, "service", &spec.name));
         change.fields = plan::changes(state, &present.spec, &spec);
         change.undone = by_hand::undone(state, &present.spec, &spec, &change.fields);
+        change.notices.extend(former_secrets(&present.spec, &spec));
         self.apply_silently(Command::UpdateService {
             id,
             expect: None,
@@ -206,6 +213,21 @@ impl Draft {
         self.changes.push(v1::StackChange { id: id.to_string(), ..change });
         Ok(())
     }
+}
+
+/// Returns a notice for each file that gets another secret, as after a rotation by a new name.
+fn former_secrets(present: &ServiceSpec, restored: &ServiceSpec) -> Vec<String> {
+    let secrets = restored.container.secrets.iter().filter(|file| file.kind == SecretKind::Secret);
+    let notices = secrets.filter_map(|file| {
+        let later = present.container.secrets.iter().find(|other| other.path() == file.path())?;
+        (later.source != file.source).then(|| {
+            format!(
+                "{} gets secret {} again, in place of {}",
+                present.name, file.source, later.source
+            )
+        })
+    });
+    notices.collect()
 }
 
 fn choose<'a>(state: &'a State, stack: &str, number: u64) -> Result<&'a StackRelease, Status> {
@@ -230,7 +252,13 @@ fn choose<'a>(state: &'a State, stack: &str, number: u64) -> Result<&'a StackRel
     // An update that was deployed twice, as with other replicas, is in two releases.
     let is_on_trial = |spec: &Arc<ServiceSpec>| {
         state.service_named(&spec.name).is_some_and(|service| {
-            service.release_on_trial().is_some() && spec.makes_same_tasks(&service.spec)
+            let previous =
+                service.previous.as_deref().filter(|_| service.release_on_trial().is_some());
+            previous.is_some_and(|previous| {
+                spec.makes_same_tasks(&service.spec)
+                    || (state.are_of_one_release(spec, &service.spec)
+                        && !state.are_of_one_release(spec, previous))
+            })
         })
     };
     let latest_before = |number: u64| {

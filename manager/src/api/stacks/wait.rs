@@ -39,6 +39,21 @@ const NO_VERSION: u64 = 0;
 
 pub(super) type Answers = BoxStream<'static, Result<WaitDeploymentResponse, Status>>;
 
+/// Returns the names of the services of a request, and of the others that have got its new contents.
+pub(super) fn services<'a>(
+    request: &'a v1::DeployStackRequest,
+    changes: impl Iterator<Item = &'a v1::StackChange>,
+) -> Vec<String> {
+    let mut names = Vec::from_iter(request.services.iter().map(|spec| spec.name.clone()));
+    for change in changes {
+        let is_update = change.kind == "service" && change.action() == v1::StackAction::Update;
+        if is_update && !names.contains(&change.name) {
+            names.push(change.name.clone());
+        }
+    }
+    names
+}
+
 /// Returns the versions that a deployment has given its services. Before the answer, and above all
 /// before that to a repeated call, another write may have replaced them.
 pub(super) fn spec_versions(

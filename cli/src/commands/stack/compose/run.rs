@@ -152,14 +152,6 @@ async fn prepare(
             deployment.request.services.iter().find(|spec| spec.name == request.service).cloned();
         request.image_configs.clone_from(&deployment.request.image_configs);
         deployment.request.run_of.clone_from(&request.service);
-        // An edge would serve a new certificate or password at once.
-        let running = deployment.request.services.iter().filter_map(|spec| present(&spec.name));
-        let served = Vec::from_iter(
-            running
-                .flat_map(|spec| &spec.routes)
-                .flat_map(|route| [&route.certificate, &route.basic_auth]),
-        );
-        deployment.request.secrets.retain(|secret| !served.contains(&&secret.name));
     } else {
         deployment.request.services.retain(|spec| present(&spec.name).is_none());
         up::drop_unused_secrets(&mut deployment.request);
