@@ -60,12 +60,16 @@ impl ClusterApi {
 }
 
 /// Runs a membership change to completion, even if the client disconnects.
-async fn run_to_completion<T: Send + 'static>(
+fn run_to_completion<T: Send + 'static>(
     work: impl Future<Output = Result<T, Status>> + Send + 'static,
-) -> Result<T, Status> {
-    weft_proto::task::spawn(work)
-        .await
-        .unwrap_or_else(|error| Err(Status::internal(error.to_string())))
+) -> impl Future<Output = Result<T, Status>> {
+    // It has tens of kilobytes. Without optimization, the copies of its callers fill a thread's stack.
+    let work = Box::pin(work);
+    async move {
+        weft_proto::task::spawn(work)
+            .await
+            .unwrap_or_else(|error| Err(Status::internal(error.to_string())))
+    }
 }
 
 type Answer<T> = Result<Response<T>, Status>;
