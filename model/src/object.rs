@@ -45,7 +45,7 @@ pub use crate::{
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Meta {
-    /// Number of changes, including the creation.
+    /// Grows with each change.
     pub version: u64,
     pub created: Time,
     pub updated: Time,

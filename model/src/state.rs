@@ -37,6 +37,7 @@ mod point_to_point;
 mod policy;
 mod predefined;
 mod rebalance;
+mod requests;
 mod root;
 mod rotation;
 mod route;
@@ -67,9 +68,10 @@ use self::indexed::{Indexed, Referent};
 use crate::team::{AlertReceiver, Grant, Note, Transient, User};
 use crate::{
     acme::HostCertificate,
-    command::{Applied, Command, Digest, Named, Outcome, Proposal},
+    command::{Applied, Command, Digest, Outcome, Proposal},
     fault::{Fault, FaultId},
     id::{AttachmentId, ContainerId, MoveId, NodeId, PointToPointId, RequestId, SecretId},
+    object::Meta,
     object::{
         Attachment, ClientCertificate, Cluster, Container, ExternalAttachment, HostBinding,
         Network, Node, Release, RemovedNode, Service, StackRelease, Task, VolumeBinding,
@@ -82,11 +84,6 @@ use crate::{
     task_state::TaskState,
     time::Time,
 };
-
-/// Maximum number of results kept for retries.
-const REQUESTS_MAX: usize = 4_096;
-/// Time that a result is kept; callers retry for seconds.
-const REQUEST_KEPT: Duration = Duration::from_secs(600);
 
 type Map<K, V> = RedBlackTreeMapSync<K, Arc<V>>;
 
@@ -136,6 +133,9 @@ pub struct State {
     faults: Map<FaultId, Fault>,
     #[serde(default, skip_serializing_if = "is_default")]
     last_fault: FaultId,
+    /// The highest version of a removed service or secret.
+    #[serde(default, skip_serializing_if = "is_default")]
+    removed_version: u64,
     #[serde(default, skip_serializing_if = "is_default")]
     stack_releases: Map<String, Vec<StackRelease>>,
     // Older snapshots lack these fields.
@@ -206,6 +206,18 @@ impl State {
         }
         let applied = next.apply(self.revision + 1, proposal).into_result()?;
         Ok((next, applied))
+    }
+
+    /// Returns the record of a new service or secret. An update that names a removed one by its name and
+    /// version must not find this one.
+    fn new_meta(&self) -> Meta {
+        Meta { version: self.removed_version + 1, ..Meta::new(self.now) }
+    }
+
+    fn note_removed(&mut self, meta: Meta) {
+        if self.level >= level::UNIQUE_VERSIONS {
+            self.removed_version = self.removed_version.max(meta.version);
+        }
     }
 
     /// Applies commands to a copy, which replaces the state only if all of them succeed.
@@ -382,48 +394,6 @@ impl State {
                 self.rotate_root(rotation, *certificate_expiry)
             }
             Command::FinishRootRotation { id } => self.finish_root_rotation(id),
-        }
-    }
-
-    /// Returns the result of an earlier write with this ID, if it is still kept.
-    pub fn recorded(&self, request: &RequestId) -> Option<&Outcome> {
-        self.requests.get(request).map(|recorded| &recorded.outcome)
-    }
-
-    /// Returns the time of an earlier write with this ID, if it is still kept.
-    pub fn recorded_at(&self, request: &RequestId) -> Option<Time> {
-        self.requests.get(request).map(|recorded| recorded.at)
-    }
-
-    /// Returns the result for a write whose ID is already known: the first result if the request is
-    /// the same, an error if it differs.
-    pub fn repeated(&self, named: &Named) -> Option<Outcome> {
-        let first = self.requests.get(&named.id)?;
-        let other = first.digest.zip(named.digest).is_some_and(|(first, now)| first != now);
-        Some(match other {
-            true => Outcome { results: vec![Err(Rejected::OtherRequest)] },
-            false => first.outcome.clone(),
-        })
-    }
-
-    fn record(&mut self, named: Named, outcome: Outcome) {
-        if self.requests.size() >= REQUESTS_MAX {
-            self.drop_old_requests();
-        }
-        let recorded = Recorded { at: self.now, outcome, digest: named.digest };
-        self.requests.insert_mut(named.id, Arc::new(recorded));
-    }
-
-    /// Drops expired results, and at least the older half.
-    fn drop_old_requests(&mut self) {
-        let mut by_age: Vec<_> =
-            self.requests.iter().map(|(request, kept)| (kept.at, request.clone())).collect();
-        by_age.sort();
-        let (now, half) = (self.now, by_age.len() / 2);
-        for (index, (at, request)) in by_age.into_iter().enumerate() {
-            if index < half || now.since(at) > REQUEST_KEPT {
-                self.requests.remove_mut(&request);
-            }
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Schema level that all members of the cluster support. Nodes of 0.1.0 can join as long as the
 //! cluster uses no newer feature; the first use of one raises the level permanently.
 
-use super::{State, rotation::ROTATIONS};
+use super::{State, requests::KEEPS_RECENT, rotation::ROTATIONS};
 use crate::{
     command::{Applied, Command, Proposal},
     object::{Node, NodeDescription, PUBLIC_ADDRESSES, Service},
@@ -31,6 +31,8 @@ const ROUTERS: Level = 3;
 pub(super) const WIREGUARD_PORT_MOVES: Level = 3;
 /// Level from which edges ask for a password only over HTTPS.
 const PASSWORDS_BEHIND_PROXIES: Level = 4;
+/// Level from which a new service or secret has a higher version than any removed one.
+pub(super) const UNIQUE_VERSIONS: Level = 4;
 /// Level that allows secrets and configs.
 const SECRETS: Level = 1;
 /// Level from which an unreachable manager can be demoted however many others are unreachable.
@@ -148,6 +150,9 @@ impl State {
         }
         if !is_above(ROTATIONS) && self.meets_rotation(proposal) && self.supports(ROTATIONS) {
             return Some((ROTATIONS, "a new content during a release".to_owned()));
+        }
+        if !is_above(KEEPS_RECENT) && self.would_drop_recent() && self.supports(KEEPS_RECENT) {
+            return Some((KEEPS_RECENT, "keeping the results of recent calls".to_owned()));
         }
         if !is_above(DEVICE_MOVES)
             && proposal.commands.iter().any(|it| matches!(it, Command::MoveDevice { .. }))

@@ -9,7 +9,7 @@ use super::{State, expect_version, not_found, rotation::ROTATIONS};
 use crate::{
     command::{Applied, UpdateKind},
     id::{SecretId, ServiceId},
-    object::{Meta, Service, Task},
+    object::{Service, Task},
     rejected::Rejected,
     secret::{
         CONTAINER_BYTES_MAX, Secret, SecretData, SecretKind, SecretSpec, SecretUse, SecretVersion,
@@ -82,7 +82,7 @@ impl State {
             let (kind, name) = (spec.kind.word().to_owned(), spec.name.clone());
             return Err(Rejected::Exists { kind, name, id: other.id.short() });
         }
-        let (meta, spec, data) = (Meta::new(self.now), spec.clone(), data.clone());
+        let (meta, spec, data) = (self.new_meta(), spec.clone(), data.clone());
         let secret = Secret { id, meta, spec, number: 1, data, earlier: BTreeMap::new() };
         self.secrets.insert_mut(id, Arc::new(secret));
         self.check_secret_space().map(|()| Applied::of(id))
@@ -121,7 +121,8 @@ impl State {
     }
 
     pub(super) fn remove_secret(&mut self, id: SecretId) -> Result<Applied, Rejected> {
-        let spec = &self.secret(id).ok_or_else(|| not_found("secret", id))?.spec;
+        let secret = self.secret(id).ok_or_else(|| not_found("secret", id))?.clone();
+        let spec = &secret.spec;
         let users = self.secret_users(id).map(|(user, _)| format!("service {}", user.spec.name));
         let users: Vec<_> = users.collect();
         if !users.is_empty() {
@@ -129,6 +130,7 @@ impl State {
             return Err(Rejected::InUse { kind, name, users });
         }
         self.secrets.remove_mut(&id);
+        self.note_removed(secret.meta);
         Ok(Applied::of(id))
     }
 

@@ -6,7 +6,7 @@ use super::{Referent, State, expect_version, not_found, runs};
 use crate::{
     command::{Applied, UpdateKind},
     id::{NetworkId, ServiceId},
-    object::{JobRuns, Meta, Service, Task, UpdateState, UpdateStatus},
+    object::{JobRuns, Service, Task, UpdateState, UpdateStatus},
     rejected::Rejected,
     spec::{EndpointMode, Field, Invalid, ServiceSpec},
     task_state::Desired,
@@ -34,7 +34,7 @@ impl State {
         self.take_vips(spec, &Vips::new(), vips)?;
         let service = Service {
             id,
-            meta: Meta::new(self.now),
+            meta: self.new_meta(),
             spec: Arc::clone(spec),
             previous: None,
             before_adjustment: None,
@@ -190,6 +190,7 @@ impl State {
         let tasks: Vec<_> = self.tasks_of(id).map(|task| task.id).collect();
         // Removed first, so that its tasks do not drain.
         self.keep_rules(id);
+        self.note_removed(service.meta);
         self.services.remove_mut(&id);
         for task in tasks {
             self.stop(task, Desired::Remove)?;
