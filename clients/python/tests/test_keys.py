@@ -8,7 +8,7 @@ import pytest
 
 import weft
 from weft import errors
-from weft.v1 import team_pb2, types_pb2
+from weft.v1 import api_pb2, team_pb2, types_pb2
 
 KEY = f"WFUSR-1-{'a' * 50}-{'b' * 25}@n1:2377"
 PRELUDE = """
@@ -31,7 +31,10 @@ def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[weft.Lab]:
 
 def run_as_new_user(lab: weft.Lab, name: str, code: str) -> None:
     request = team_pb2.AddUserRequest(name=name, key=True, grant=types_pb2.Grant(read=["shop"]))
-    key = lab.client.users.Add(request).token
+    run_with_key(lab, lab.client.users.Add(request).token, code)
+
+
+def run_with_key(lab: weft.Lab, key: str, code: str) -> None:
     variables = (f"WEFT_KEY={key}", f"PYTHONPATH={Path(weft.__file__).parent.parent}")
     lab.exec("n1", "env", "-u", "WEFT_HOST", *variables, sys.executable, "-c", PRELUDE + code)
 
@@ -49,6 +52,20 @@ with pytest.raises(errors.Unauthenticated, match="weft user renew"):
     weft.connect(user_key=key[:59] + "0" * 25 + key[84:])
 """
     run_as_new_user(lab, "ci", code)
+
+
+def test_watch_starts_again_after_a_change_of_rights(lab: weft.Lab) -> None:
+    request = team_pb2.AddUserRequest(name="mirror", key=True, grant=types_pb2.Grant(read=["shop"]))
+    key = lab.client.users.Add(request).token
+    events = lab.client.watch("service")
+    revision = next(event.revision for event in events if event.kind == api_pb2.WATCH_KIND_BOOKMARK)
+    lab.client.users.Update(team_pb2.UpdateUserRequest(name="mirror", grant=types_pb2.Grant(read=["bank"])))
+    code = f"""
+from weft.v1 import api_pb2
+with pytest.raises(errors.RevisionNotKept, match="grant has changed"):
+    next(iter(weft.connect().watch("service", from_revision={revision}, timeout=20)))
+"""
+    run_with_key(lab, key, code)
 
 
 def test_program_gets_a_host_with_its_port(lab: weft.Lab) -> None:

@@ -14,6 +14,7 @@ use tonic::{Code, Request, Response, Status};
 use weft_model::{
     NodeId, State,
     spec::{Field, Invalid},
+    team::User,
 };
 use weft_proto::{
     convert::{
@@ -34,6 +35,7 @@ use weft_proto::{
 use self::events::{Event, Filter, Subject, WORDS};
 use super::{Answer, Api, nodes};
 use crate::{
+    gate::Caller,
     history::{Next, Step},
     manager::Manager,
     resolve,
@@ -71,6 +73,11 @@ impl WatchService for Api {
             bookmarks: request.bookmarks,
             ended: false,
             managers: BTreeMap::new(),
+            user: match caller.get() {
+                Some(Caller::User(user)) => Some(Arc::clone(user)),
+                _ => None,
+            },
+            resumed_for: Some(request.service.clone()).filter(|_| request.from_revision > 0),
         };
         if watching.seen == 0 {
             watching.list();
@@ -127,6 +134,10 @@ struct OpenWatch {
     ended: bool,
     /// The status of each manager that the client has last received, and whether its disk was full.
     managers: BTreeMap<NodeId, (ManagerStatus, bool)>,
+    /// The caller, with the rights that it had when the watch began.
+    user: Option<Arc<User>>,
+    /// The text that selects a service, until a resumed watch has taken its first step.
+    resumed_for: Option<String>,
 }
 
 /// A message that is built when its turn comes: those of all tasks may have gigabytes.
@@ -176,7 +187,7 @@ impl OpenWatch {
             self.newest.mark_unchanged();
             match self.manager.core.history.after(self.seen) {
                 Next::Step(step) => {
-                    self.take(&step);
+                    self.take(&step)?;
                     tokio::task::coop::consume_budget().await;
                 }
                 Next::Wait if self.take_managers() => {}
@@ -212,7 +223,8 @@ impl OpenWatch {
 
     /// Queues the events of a step. Only the last message has the step's revision, so that a client
     /// that is interrupted earlier gets the whole step again.
-    fn take(&mut self, step: &Step) {
+    fn take(&mut self, step: &Step) -> Result<(), Status> {
+        self.check_selection(step)?;
         let [before, after] =
             [&step.before, &step.after].map(|it| self.manager.seen(Arc::clone(it)));
         let wanted = self.filter.events(&before, &after);
@@ -226,13 +238,35 @@ impl OpenWatch {
         }
         self.seen = step.revision;
         self.state = Some(Arc::clone(&step.after));
+        Ok(())
+    }
+
+    /// Checks that the client's cache is of the objects that this watch selects. No event would correct it.
+    fn check_selection(&mut self, step: &Step) -> Result<(), Status> {
+        let has_other_rights = |state: &State| {
+            self.user.as_ref().is_some_and(|own| {
+                state.user(&own.name).is_ok_and(|then| then.id == own.id && then.grant != own.grant)
+            })
+        };
+        if has_other_rights(&step.before) || has_other_rights(&step.after) {
+            return Err(start_again("the user's grant has changed".to_owned()));
+        }
+        let Some(text) = self.resumed_for.take().filter(|text| !text.is_empty()) else {
+            return Ok(());
+        };
+        let before = self.manager.seen(Arc::clone(&step.before));
+        match resolve::service(&before, &text) {
+            Ok(then) if Some(then.id) != self.filter.service => {
+                Err(start_again(format!("service {} has been created anew", then.spec.name)))
+            }
+            Ok(_) | Err(_) => Ok(()),
+        }
     }
 
     async fn take_from_log(&mut self) -> Result<(), Status> {
         let core = &self.manager.core;
         let step = core.history.replay(&core.store, self.seen, self.state.take()).await;
-        self.take(&step.ok_or_else(|| lost(self.seen))?);
-        Ok(())
+        self.take(&step.ok_or_else(|| lost(self.seen))?)
     }
 
     /// Queues the managers whose part in Raft has changed, which no state shows. Returns whether there are any.
@@ -269,7 +303,10 @@ impl OpenWatch {
 }
 
 fn lost(revision: u64) -> Status {
-    let message = format!("the changes after revision {revision} are no longer kept");
+    start_again(format!("the changes after revision {revision} are no longer kept"))
+}
+
+fn start_again(message: String) -> Status {
     let status = hinted(Code::OutOfRange, message, Some(START_AGAIN));
     with_reason(status, Reason::RevisionNotKept)
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tonic::Code;
-use weft_model::{command::Command, object::NodeDescription, spec::Role};
+use weft_model::{command::Command, object::NodeDescription, schema, spec::Role};
 use weft_proto::{
     convert::{details::sent, session::Reports},
     v1::{
@@ -185,6 +185,26 @@ async fn parallel_writes_share_no_address_and_lose_no_update() {
     let state = node.manager().view();
     let web = state.services().find(|service| service.spec.name == "web").unwrap();
     assert_eq!(web.spec.force_update, CLIENTS);
+}
+
+#[tokio::test]
+async fn a_service_that_is_created_again_is_not_taken_for_the_former_one() {
+    let node = manager().await;
+    let engine_version = schema::VERSION.to_owned();
+    let description = NodeDescription { engine_version, ..node.description.clone() };
+    node.write(Command::DescribeNode { id: node.id, description, raft_incarnation: None }).await;
+    node.write(Command::RaiseLevel { level: schema::LEVEL }).await;
+    let former = node.create_service(web(0, "a")).await.unwrap();
+    let from_revision = node.manager().view().revision();
+    node.services().remove(wire!(RemoveServiceRequest { service: "web" })).await.unwrap();
+    node.create_service(web(0, "b")).await.unwrap();
+
+    let version = former.meta.unwrap().version;
+    let stale = wire!(UpdateServiceRequest { service: "web", version, spec: Some(web(0, "a")) });
+    refused_for(node.services().update(stale).await, Code::Aborted, "service web has changed");
+    let resumed = wire!(WatchRequest { service: "web", from_revision });
+    let mut stream = node.watches().watch(resumed).await.unwrap().into_inner();
+    refused_for(stream.message().await, Code::OutOfRange, "created anew");
 }
 
 #[tokio::test]
