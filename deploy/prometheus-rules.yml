@@ -2,8 +2,16 @@
 groups:
   - name: weft
     rules:
+      # An alert that fires goes on while its object's state is unknown, and across a change of the leader.
       - alert: WeftProblem
-        expr: weft_problem == 1
+        expr: |
+          max without (instance) (weft_problem == 1)
+          or
+          max without (alertname, alertstate) (ALERTS{alertname="WeftProblem", alertstate="firing"})
+            and on (kind, name) (max_over_time(weft_problem[1m]) == 1 or weft_problem_cause{severity="unknown"})
+          or
+          max without (alertname, alertstate) (ALERTS{alertname="WeftProblem", alertstate="firing"})
+            unless on () weft_problems
         for: 1m
         annotations:
           summary: "{{ $labels.kind }} {{ $labels.name }} has a problem: see weft top"

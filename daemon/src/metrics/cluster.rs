@@ -184,12 +184,14 @@ fn certificates(state: &State) -> Family {
 }
 
 pub fn problems(manager: &Manager) -> [Family; 3] {
-    // An object may have several problems, and two nodes may have one name.
+    // An object may have several problems.
     let mut each = BTreeMap::new();
     let mut causes = BTreeMap::new();
     for problem in weft_manager::api::problems::all(manager) {
-        let mut labels =
-            vec![("kind", problem.subject.kind.to_owned()), ("name", problem.subject.name.clone())];
+        let mut labels = vec![
+            ("kind", problem.subject.kind.to_owned()),
+            ("name", problem.subject.unique_name()),
+        ];
         // Every rollback has a series. That of one by hand is 0.
         if problem.needs_action() || problem.subject.kind == "rollback" {
             each.insert(labels.clone(), f64::from(problem.needs_action()));

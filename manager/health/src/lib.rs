@@ -14,6 +14,7 @@ pub mod news;
 pub mod node;
 pub mod paths;
 mod problem;
+mod reach;
 pub mod recurrence;
 pub mod request;
 pub mod service;

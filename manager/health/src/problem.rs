@@ -13,6 +13,8 @@ pub struct Subject {
     pub name: String,
     /// The nodes or the service that it belongs to.
     pub ids: Vec<String>,
+    /// The short ID of a node that has the name of an earlier one.
+    pub twin: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,7 +34,15 @@ pub struct Problem {
 
 impl Subject {
     pub fn new(kind: &'static str, name: &str) -> Self {
-        Self { kind, name: name.to_owned(), ids: Vec::new() }
+        Self { kind, name: name.to_owned(), ids: Vec::new(), twin: None }
+    }
+
+    /// Returns a name that no other object of the kind has.
+    pub fn unique_name(&self) -> String {
+        match &self.twin {
+            Some(id) => format!("{} ({id})", self.name),
+            None => self.name.clone(),
+        }
     }
 
     #[must_use]
@@ -57,7 +67,7 @@ impl Subject {
 
 impl fmt::Display for Subject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.kind, self.name)
+        write!(f, "{} {}", self.kind, self.unique_name())
     }
 }
 

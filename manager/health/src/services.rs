@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use weft_model::{Service, ServiceId, State, Task, Time, spec::Mode, state::Pair};
+use weft_model::{Service, ServiceId, State, Task, Time, state::Pair};
 use weft_proto::convert;
 
-use crate::{Problem, Severity, Subject, crashes::Crashes, service, timestamp};
+use crate::{Problem, Severity, Subject, crashes::Crashes, reach, service, timestamp};
 
 #[derive(Default)]
 pub struct Services {
@@ -14,6 +14,8 @@ pub struct Services {
     problems: BTreeMap<ServiceId, Vec<Problem>>,
     crashes: BTreeMap<ServiceId, Crashes>,
     rollbacks: BTreeMap<ServiceId, Problem>,
+    /// The services that have had a running task. The removal of a node deletes its tasks.
+    have_run: BTreeSet<ServiceId>,
 }
 
 impl Services {
@@ -41,6 +43,7 @@ impl Services {
             self.problems.extend(found.filter(|found| !found.is_empty()).map(|found| (id, found)));
         }
         self.crashes.retain(|id, _| state.service(*id).is_some());
+        self.have_run.retain(|id| state.service(*id).is_some());
         self.judged = state.clone();
         self.problems.values().flatten()
     }
@@ -82,7 +85,16 @@ impl Services {
         problems.extend(
             self.crashes.get_mut(&service.id).and_then(|crashes| crashes.judge(service, now)),
         );
-        problems.extend(without_node(state, service));
+        if state.tasks_of(service.id).any(|task| task.ran_since.is_some()) {
+            self.have_run.insert(service.id);
+        }
+        if shown.desired_tasks == 0 {
+            let has_run = self.have_run.contains(&service.id);
+            problems.extend(reach::without_node(state, service, has_run));
+        }
+        if problems.iter().all(|problem| problem.cause != "replicas") {
+            problems.extend(reach::on_silent_nodes(state, service));
+        }
         problems.extend(ignored_limit(state, service));
         problems.extend(paused(state, service));
         problems.extend(silent_mount(state, service));
@@ -96,26 +108,6 @@ impl Services {
         }));
         problems
     }
-}
-
-/// Returns the problem of a global service that no node suits. It wants no task, and so misses none.
-fn without_node(state: &State, service: &Service) -> Option<Problem> {
-    if service.spec.mode != Mode::Global || service.stopped {
-        return None;
-    }
-    let constraints = &service.spec.placement.constraints;
-    let has_node = state.nodes().any(|node| constraints.iter().all(|it| it.allows(node)));
-    if has_node || state.tasks_of(service.id).any(|task| task.is_ready()) {
-        return None;
-    }
-    // One that has never run may wait for a kind of node that the cluster does not have.
-    let has_run = state.tasks_of(service.id).any(|task| task.ran_since.is_some());
-    let severity = if has_run { Severity::Critical } else { Severity::Note };
-    let subject = Subject::new("service", &service.spec.name).of(service.id);
-    let asked = Vec::from_iter(constraints.iter().map(ToString::to_string)).join(" and ");
-    let text = format!("{subject}: no node satisfies {asked}; no task runs");
-    let hint = "compare that with: weft node inspect NODE".to_owned();
-    Some(subject.problem("placement", severity, text, hint))
 }
 
 fn missing_primary(state: &State, service: &Service) -> Option<Problem> {

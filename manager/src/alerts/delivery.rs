@@ -104,8 +104,7 @@ impl Delivery {
             ..told
         }));
         if outlook.is_leaderless && next.leaderless.is_none() {
-            entries
-                .push(next.leaderless.insert(leaderless(manager, next.progress.sent + 1)).clone());
+            entries.push(next.leaderless.insert(leaderless(manager, outlook.now)).clone());
         }
         if let Some(observer) = outlook.observer {
             let items = observer.news(&self.backlog, &mut next.progress, outlook.now);
@@ -161,11 +160,12 @@ fn entry(item: Item) -> Entry {
     Entry { id, status, subject, cause, severity: word(severity), text, hint }
 }
 
-fn leaderless(manager: &Manager, number: u64) -> Entry {
+/// The number of messages cannot be recorded without a leader, so the time tells these alerts apart.
+fn leaderless(manager: &Manager, now: weft_model::Time) -> Entry {
     let state = manager.view();
     let name = state.node(manager.node()).map_or("", |node| &node.description.hostname);
     Entry {
-        id: format!("{number}/cluster"),
+        id: format!("{}/cluster", now.0 / 1000),
         status: "problem",
         subject: "cluster".to_owned(),
         cause: "quorum".to_owned(),

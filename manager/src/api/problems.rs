@@ -102,6 +102,7 @@ pub fn all(manager: &Manager) -> Vec<Problem> {
     }
     if manager.is_leader() {
         problems.extend(memory.request_problems(&state, now));
+        mark_twins(&state, &mut problems);
         let recurring = memory.recurrence.review(&problems, now);
         problems.extend(recurring.into_iter().filter(|problem| exists(&state, &problem.subject)));
     }
@@ -109,6 +110,19 @@ pub fn all(manager: &Manager) -> Vec<Problem> {
         (problem.subject.kind != "node", problem.subject.name.clone())
     });
     problems
+}
+
+/// Tells the problems of a host that was installed again from those of its former node.
+fn mark_twins(state: &State, problems: &mut [Problem]) {
+    let subjects = problems.iter_mut().map(|problem| &mut problem.subject);
+    for subject in subjects.filter(|subject| subject.kind == "node") {
+        let node = subject.ids.first().and_then(|id| state.node(id.parse().ok()?));
+        let Some(node) = node else { continue };
+        let mut earlier = state.nodes().filter(|other| other.number < node.number);
+        if earlier.any(|other| other.description.hostname == node.description.hostname) {
+            subject.twin = Some(node.id.short());
+        }
+    }
 }
 
 fn exists(state: &State, subject: &Subject) -> bool {

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use weft_model::{
     Node, Service, State, Task, TaskState,
-    object::{NodeState, Slot},
-    spec::Availability,
+    object::{Cause, NodeState, Slot},
+    spec::{Availability, RestartCondition},
 };
 
 use super::value;
@@ -75,7 +75,10 @@ pub(super) fn global_slots(state: &State, service: &Service) -> usize {
         let Some(node) = state.node(node).filter(|node| node.state != NodeState::Down) else {
             return false;
         };
-        let has_failed = matches!(task.status.state, TaskState::Failed | TaskState::Rejected)
+        let stays_lost = task.cause() == Some(Cause::NodeLost)
+            && service.spec.restart.condition == RestartCondition::None;
+        let has_failed = (stays_lost
+            || matches!(task.status.state, TaskState::Failed | TaskState::Rejected))
             && node.spec.availability != Availability::Drain
             && service.spec.placement.constraints.iter().all(|it| it.allows(node));
         task.is_live() || has_failed

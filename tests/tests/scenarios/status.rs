@@ -169,3 +169,39 @@ fn deployment_reports_every_service_that_fails() {
     deployed.refused(1, &errors).refused(1, &["app_good: 1/1 converged", "no progress for 5s"]);
     assert!(!deployed.stderr.contains("error: service app_good"), "{deployed}");
 }
+
+#[test]
+fn service_is_not_healthy_for_lack_of_nodes_that_report() {
+    let lab = Lab::cluster("no-nodes", 1, 1);
+    let sh = |script: &str| shell(&lab, 1, script);
+    let flags = "--mode global --constraint node.hostname==n2 --stop-signal KILL";
+    sh(&format!("weft service create -q --name agent {flags} $IMAGE sleep 1000")).ok();
+    shows(&lab, 1, "weft top", &["are healthy"]);
+    let outage = "problem: service agent: all its nodes are down, drained or paused";
+    sh("weft node update --availability drain n2").ok();
+    shows(&lab, 1, "weft top", &[outage]);
+    sh("weft node update --availability active --down-after 1h n2").ok();
+    shows(&lab, 1, "weft service ls", &["1/1"]);
+
+    lab.cut(2);
+    shows(&lab, 1, "weft top", &["unknown: service agent: 1 of 1 tasks are on nodes that do not"]);
+    sh("weft node update --down-after 8s n2").ok();
+    shows(&lab, 1, "weft top", &[outage]);
+    sh("weft node rm --force n2").ok();
+    shows(&lab, 1, "weft top", &["problem: service agent: no node satisfies"]);
+}
+
+#[test]
+fn nodes_of_one_name_have_problems_of_their_own() {
+    let lab = Lab::new("twins", 3);
+    lab.host(1).start_with(&["--metrics-addr", "127.0.0.1:9323"]);
+    for n in [2, 3] {
+        lab.host(n).start_with(&["--node-name", "twin"]);
+    }
+    lab.hosts().for_each(|host| host.wait_until_ready());
+    lab.found(1, 2);
+    lab.cut(2);
+    lab.cut(3);
+    let scrape = "curl -s --noproxy '*' 127.0.0.1:9323/metrics | grep ^weft_problem";
+    shows(&lab, 1, scrape, &["weft_problems{} 2", "name=\"twin\"", "name=\"twin ("]);
+}

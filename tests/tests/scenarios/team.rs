@@ -102,6 +102,38 @@ fn prometheus_rules_fire_for_a_failed_job_and_for_silence() {
         fires(&scrape(), &["{alertname='WeftProblem',name='job'}"])
     });
     fires("", &["{alertname='WeftNoLeader'}"]).unwrap();
+
+    // From minute 4 on, `later` replaces the leader's series.
+    let stays_open = |later: &[(&str, &str)]| {
+        let first = [
+            ("weft_problem{instance='a',kind='route',name='r'}", "1+0x3 stale"),
+            ("weft_problems{instance='a'}", "1+0x3 stale"),
+        ];
+        let series = first.iter().chain(later);
+        let series = Vec::from_iter(
+            series.map(|(name, values)| json!({ "series": name, "values": values })),
+        );
+        let check = json!({
+            "expr": "count_over_time(ALERTS{alertname='WeftProblem',alertstate='firing'}[330s]) > bool 5",
+            "eval_time": "9m",
+            "exp_samples": [{
+                "labels": "{alertname='WeftProblem',alertstate='firing',kind='route',name='r'}",
+                "value": 1,
+            }],
+        });
+        let test = json!({ "interval": "1m", "input_series": series, "promql_expr_test": [check] });
+        let file = lab.dir().join("open.yml");
+        fs::write(&file, json!({ "rule_files": [RULES], "tests": [test] }).to_string()).unwrap();
+        let promtool = "/usr/local/lib/weft-tests/usr/bin/promtool";
+        host.sh(&format!("{promtool} test rules {}", file.display())).text()
+    };
+    let leader = ("weft_problems{instance='b'}", "_x7 0+0x5");
+    stays_open(&[leader, ("weft_problem{instance='b',kind='route',name='r'}", "_x7 1+0x5")])
+        .unwrap();
+    let unknown = "weft_problem_cause{instance='b',kind='route',name='r',severity='unknown'}";
+    stays_open(&[leader, (unknown, "_x7 1+0x5")]).unwrap();
+    stays_open(&[leader]).expect_err("a problem that has ended is resolved");
+
     let (rules, served) = (fs::read_to_string(RULES).unwrap(), scrape());
     for name in regex::Regex::new(r"weft_\w+").unwrap().find_iter(&rules) {
         assert!(served.contains(name.as_str()), "{name:?}");
