@@ -446,6 +446,7 @@ impl AuthorizationLayer {
             self.check_root(forwarder)?;
             let origin = &sender.origin.credential;
             let is_own = *origin == Credential::Local || origin.manager() == forwarder.manager();
+            let was_manager = forwarder.manager().is_some();
             let forwarder = judge(forwarder, cluster.as_deref(), state).map_err(|denied| {
                 match denied {
                     // Another node would take this for its own removal, and stop its tasks.
@@ -453,6 +454,10 @@ impl AuthorizationLayer {
                     other => other,
                 }
             })?;
+            // The caller has done nothing wrong, and should turn to another manager.
+            if was_manager && matches!(forwarder, Caller::Worker(_)) {
+                return Err(Status::unavailable("this node is no longer a manager"));
+            }
             if !matches!(forwarder, Caller::Manager(_)) {
                 return Err(Status::permission_denied("only a manager can forward calls"));
             }

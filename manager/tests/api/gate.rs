@@ -318,6 +318,16 @@ async fn every_caller_is_authorized_as_expected() {
 }
 
 #[tokio::test]
+async fn a_call_through_a_demoted_manager_may_be_repeated_elsewhere() {
+    let members = Members::new().await;
+    let note = r#"{"credential":"Local","source":null,"asked":null}"#;
+    let request = get("/weft.v1.NodeService/List").header("weft-origin", note);
+    let demoted = members.certificate(Manager, DEMOTED);
+    let status = send(&members.gate(), request, 'M', Some(demoted)).await.unwrap_err();
+    assert_eq!(status.code(), Code::Unavailable, "{status:?}");
+}
+
+#[tokio::test]
 async fn a_forwarded_call_needs_a_valid_origin() {
     let members = Members::new().await;
     let gate = members.gate();
