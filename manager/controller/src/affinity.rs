@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use weft_model::{NodeId, Service, ServiceId, State, Task, object::Slot, spec::Affinity};
+use weft_model::{NodeId, Service, ServiceId, State, Task, object::Slot, spec::Affinity, stack};
 
 use crate::volumes::{self, Home};
 
@@ -13,6 +13,8 @@ pub(crate) enum Conflict {
     Unknown(String),
     /// The named service excludes that of the task.
     ExcludedBy(String),
+    /// The same for a service that the readers of the task's stack may not see.
+    ExcludedFromOutside,
     /// The task's service excludes the named one.
     Present(String),
     /// The service to run beside has no task on the node.
@@ -26,6 +28,9 @@ impl Conflict {
             Self::ExcludedBy(name) => {
                 format!("excluded by a constraint of service {name} on {nodes}")
             }
+            Self::ExcludedFromOutside => {
+                format!("excluded by a constraint of a service outside of its stack on {nodes}")
+            }
             Self::Present(name) => format!("constraint service!={name}: {name} is on {nodes}"),
             Self::Absent(name) => {
                 format!("constraint service=={name}: {name} has no task on {nodes}")
@@ -36,7 +41,7 @@ impl Conflict {
     pub(crate) fn hint(&self) -> &'static str {
         match self {
             Self::Unknown(_) | Self::Absent(_) => "start that service, or remove the constraint",
-            Self::ExcludedBy(_) | Self::Present(_) => {
+            Self::ExcludedBy(_) | Self::ExcludedFromOutside | Self::Present(_) => {
                 "add nodes, scale down, or remove the constraint"
             }
         }
@@ -53,6 +58,10 @@ pub(crate) fn conflict(
     own_conflict(state, service, slot, node).or_else(|| {
         let mut others = referring(state, service, Affinity::Apart);
         let other = others.find(|other| occupies(state, other, node, (service, slot)))?;
+        let own = stack::name(&service.spec.labels);
+        if own.is_some() && own != stack::name(&other.spec.labels) {
+            return Some(Conflict::ExcludedFromOutside);
+        }
         Some(Conflict::ExcludedBy(other.spec.name.clone()))
     })
 }

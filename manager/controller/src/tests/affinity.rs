@@ -44,6 +44,16 @@ fn a_task_waits_for_its_partner_and_stays_when_that_is_gone() {
 }
 
 #[test]
+fn a_stack_is_not_told_the_name_of_a_service_outside_of_it() {
+    let mut world = World::running(2, 2, with("service!=s1"));
+    world.other(1, 1, |spec| {
+        spec.labels.insert(weft_model::stack::NAMESPACE.to_owned(), "shop".to_owned());
+    });
+    world.settle();
+    world.assert_pending("excluded by a constraint of a service outside of its stack on 2 nodes");
+}
+
+#[test]
 fn an_exclusion_holds_in_both_directions_until_the_task_has_ended() {
     let mut world = World::running(2, 2, with("service!=s1"));
     world.other(1, 1, |_| {});
