@@ -107,6 +107,10 @@ impl State {
                 let stack = stack::name(&job.spec.labels).unwrap_or_default();
                 job.spec.container.secrets.iter().any(|usage| self.is_withheld(stack, usage))
             }),
+            Command::RecordRelease { stack, restores: Some(_), .. } => {
+                let last = self.stack_releases(stack).last();
+                last.is_some_and(|last| last.objects != self.stack_objects(stack))
+            }
             _ => false,
         })
     }

@@ -192,6 +192,21 @@ secrets: {{pw: {secret}}}",
 }
 
 #[test]
+fn stale_file_gets_its_warning_also_after_a_rollback() {
+    let lab = Lab::cluster("stale-file", 1, 0);
+    let sh = |script: &str| shell(&lab, 1, script);
+    let file = "services:
+  web: {image: '${IMAGE}', command: 'sleep ${RELEASE}', secrets: [pw], deploy: {replicas: 0}}
+secrets: {pw: {content: jan}}";
+    fs::write(lab.dir().join("s.yml"), file).unwrap();
+    sh("export IMAGE; for release in 1 2; do RELEASE=$release weft stack deploy -q -c s.yml s; done
+        echo feb | weft secret update -q s_pw -
+        weft stack rollback -q s
+        RELEASE=3 weft stack deploy --plan -c s.yml s 2>&1")
+    .prints(&["secret s_pw: the file would undo a change that was made by hand"]);
+}
+
+#[test]
 fn one_off_command_from_an_old_checkout_changes_nothing_for_the_services() {
     let lab = Lab::cluster("old-checkout", 1, 0);
     let sh = |script: &str| shell(&lab, 1, script);
@@ -224,5 +239,4 @@ configs: {{code: {{file: code}}}}",
 
     sh("echo mar | weft secret update -q s_pw -").ok();
     sh("weft service run s_nightly -- cat /run/secrets/pw").prints(&["mar"]);
-    sh("weft stack rollback -q s; weft compose up --plan 2>&1").prints(&["made by hand"]);
 }
