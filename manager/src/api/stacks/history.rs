@@ -129,13 +129,12 @@ impl Draft {
         let stacks =
             BTreeSet::from_iter(request.services.iter().filter_map(|it| stack::name(&it.labels)));
         // A rollback undoes none of these.
-        let has_changes = self.commands.iter().any(|command| {
-            !matches!(
-                command,
-                Command::SetStopped { .. }
-                    | Command::SetNextImage { .. }
-                    | Command::BindHost { .. }
-            ) && !(request.no_recreate && matches!(command, Command::UpdateSecret { .. }))
+        let has_changes = self.commands.iter().any(|command| match command {
+            Command::SetStopped { .. }
+            | Command::SetNextImage { .. }
+            | Command::BindHost { .. } => false,
+            Command::UpdateSecret { .. } => !request.no_recreate,
+            _ => true,
         });
         for stack in stacks.into_iter().filter(|_| before.supports(StackRelease::LEVEL)) {
             let last = before.stack_releases(stack).last();

@@ -70,7 +70,7 @@ impl Story<'_> {
             2 => format!("# code-2\n[ $1 != {broken} ] || {{ {fail}; }}\n"),
             _ => format!("# code-{release}\n"),
         };
-        fs::write(self.lab.dir().join(format!("{stack}.code")), code).unwrap();
+        fs::write(self.lab.dir().join(format!("{stack}.code")), code).expect("the lab is writable");
         let monitor = if release == 2 { "1h" } else { "100ms" };
         self.sh(&format!("MONITOR={monitor} weft stack deploy {flags} -c shop.yml $STACK")).ok();
     }
