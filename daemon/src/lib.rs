@@ -125,7 +125,7 @@ async fn run_until_stopped(args: DaemonArgs) -> Result<(), Failure> {
     let hangup = signal(SignalKind::hangup()).context("cannot wait for SIGHUP")?;
     settings.start_log().map_err(Failure::Settings)?;
     Platform::read().log();
-    let _only = lock::take(&settings.state_dir).await?;
+    let lock = lock::take(&settings.state_dir).await?;
     let origin = origin::Origin::find(&settings.state_dir, &settings.run_dir);
     weft_proto::compatibility::set_host(settings.asks_for_0_2().unwrap_or(origin.host));
     let metrics = Server::bind("metrics", "--metrics-addr", settings.metrics).await?;
@@ -172,6 +172,11 @@ async fn run_until_stopped(args: DaemonArgs) -> Result<(), Failure> {
         _ = interrupt.recv() => Ended::Told,
         ended = unix.run() => Ended::Failed(ended.err().map(|error| error.to_string())),
         fatal = node.fatal() => Ended::Fatal(format!("Raft store failed: {fatal}")),
+        () = lock.replaced() => {
+            // An orderly end would write to the new directory.
+            tracing::warn!("another state directory has been mounted; restarting the daemon");
+            return Ok(restart(&node)?);
+        }
         (task, ()) = lost => Ended::Fatal(format!("a task has ended: {task}")),
     };
     drop((metrics, web, docker));

@@ -162,6 +162,13 @@ pub(super) fn prepare(
     asked: Asked<'_>,
     detected: Option<IpAddr>,
 ) -> Result<Prepared, Status> {
+    if node.membership().exists() {
+        return Err(convert::status::hinted(
+            tonic::Code::FailedPrecondition,
+            "the state directory belongs to a cluster that this daemon has not loaded",
+            Some("restart the daemon"),
+        ));
+    }
     let own = OwnAddresses::choose(asked, node.settings().listen, detected)?;
     let listener = socket::listen(own.bound).map_err(|error| cannot_listen(own.bound, &error))?;
     node.membership().clear().map_err(disk_error)?;

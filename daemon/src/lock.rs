@@ -2,9 +2,13 @@
 //! remove each other's links or overwrite each other's state.
 
 use std::{
-    fs::{File, OpenOptions},
-    os::{fd::OwnedFd, unix::fs::OpenOptionsExt as _},
-    path::Path,
+    fs::{File, Metadata, OpenOptions},
+    io,
+    os::{
+        fd::{AsFd as _, OwnedFd},
+        unix::fs::{MetadataExt as _, OpenOptionsExt as _},
+    },
+    path::{Path, PathBuf},
     time::Duration,
 };
 
@@ -12,6 +16,7 @@ use anyhow::Context as _;
 use nix::{
     errno::Errno,
     fcntl::{Flock, FlockArg},
+    poll::{PollFd, PollFlags, PollTimeout, poll},
     sys::socket::{AddressFamily, SockFlag, SockType, UnixAddr, bind, socket},
 };
 
@@ -24,7 +29,42 @@ const FILE: &str = "lock";
 #[derive(Debug)]
 pub struct DaemonLock {
     _namespace: [OwnedFd; 2],
-    _directory: Flock<File>,
+    directory: Flock<File>,
+    path: PathBuf,
+}
+
+impl DaemonLock {
+    /// Returns when another state directory has been mounted over the locked one. All that the daemon
+    /// has read is then of the wrong directory.
+    pub async fn replaced(&self) {
+        let (sender, receiver) = tokio::sync::oneshot::channel();
+        let own = self.directory.metadata();
+        let path = self.path.clone();
+        let watch = move || sender.send(own.and_then(|own| wait_for_mount(&path, &own)));
+        // The runtime would wait for one of its own threads at its end.
+        let result = match std::thread::Builder::new().name("mounts".to_owned()).spawn(watch) {
+            Ok(_) => receiver.await.map_err(io::Error::other).flatten(),
+            Err(error) => Err(error),
+        };
+        if let Err(error) = result {
+            tracing::warn!(%error, "cannot watch the mounts of the state directory");
+            std::future::pending().await
+        }
+    }
+}
+
+/// Blocks until a mount or unmount has put another file at `path`.
+fn wait_for_mount(path: &Path, own: &Metadata) -> io::Result<()> {
+    let mounts = File::open("/proc/self/mountinfo")?;
+    loop {
+        if path.metadata().is_ok_and(|file| (file.dev(), file.ino()) != (own.dev(), own.ino())) {
+            return Ok(());
+        }
+        match poll(&mut [PollFd::new(mounts.as_fd(), PollFlags::POLLPRI)], PollTimeout::NONE) {
+            Ok(_) | Err(Errno::EINTR) => {}
+            Err(errno) => return Err(errno.into()),
+        }
+    }
 }
 
 /// How long to wait for a killed daemon: the kernel releases its locks only after its last thread
@@ -66,7 +106,7 @@ fn try_take(state_dir: &Path) -> anyhow::Result<DaemonLock> {
         }
     })?;
     let namespace = [lock_namespace(SUPERVISOR_LOCK)?, lock_namespace(DAEMON_LOCK)?];
-    Ok(DaemonLock { _namespace: namespace, _directory: directory })
+    Ok(DaemonLock { _namespace: namespace, directory, path })
 }
 
 /// Binds an abstract socket, which is scoped to the network namespace and released with the process.

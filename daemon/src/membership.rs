@@ -348,6 +348,11 @@ impl MembershipStore {
         self.clear()
     }
 
+    /// Returns whether the state directory has the record of a membership.
+    pub fn exists(&self) -> bool {
+        self.state_dir.join(FILE).exists()
+    }
+
     /// Removes all files of a cluster from a node that is not a member.
     pub fn clear(&self) -> anyhow::Result<()> {
         ignore_missing(fs::remove_file(self.state_dir.join(COPY)))?;
