@@ -32,7 +32,7 @@ const SYSTEMD: &str = "/run/systemd/system";
 const END_WITHIN: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(20);
 /// Files of the daemon in directories that may contain other files.
-const IN_STATE_DIR: [&str; 33] = [
+const IN_STATE_DIR: [&str; 34] = [
     "assignments",
     "assignments.changes",
     "assignments.changes.new",
@@ -65,6 +65,7 @@ const IN_STATE_DIR: [&str; 33] = [
     "raft",
     "shared-layers",
     "volumes",
+    weft_worker::runtime::volumes::OWN_DISK,
     "wireguard",
 ];
 const IN_RUN_DIR: [&str; 19] = [

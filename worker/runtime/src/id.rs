@@ -31,6 +31,11 @@ impl ContainerId {
     }
 }
 
+/// Returns whether a text has the form of the IDs and names that Weft draws.
+pub(crate) fn is_random(text: &str) -> bool {
+    text.len() == 64 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
 impl fmt::Display for ContainerId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)

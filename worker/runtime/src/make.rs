@@ -87,6 +87,7 @@ pub(super) fn renew(
     let id = &kept.config.id;
     kept.image = rootfs::image_dirs(&kept.config.image, layout, protected)?;
     devices::of(&kept.config)?;
+    check_volumes_exist(&kept.config, layout)?;
     check_bind_sources(&kept.config)?;
     kill_leftovers(layout)?;
     crate::failpoint!("container.renew.killed");
@@ -100,6 +101,19 @@ pub(super) fn renew(
     create_volumes(&kept.config, layout)?;
     create_run_dir(&mut kept, layout, parents, protected)?;
     Ok(kept)
+}
+
+/// A volume cannot be removed while a container has it, so a missing one is on a disk that is away.
+fn check_volumes_exist(config: &ContainerConfig, layout: &Layout) -> Result<(), Error> {
+    let volumes = Volumes::new(layout.node_state());
+    for mount in &config.spec.mounts {
+        if let Mount::Volume { name, driver, .. } = mount
+            && driver.is_empty()
+        {
+            volumes.get(name).map_err(Error::volume(name))?;
+        }
+    }
+    Ok(())
 }
 
 /// Creates missing volumes. The saved configuration protects them from removal.
@@ -278,12 +292,23 @@ pub(super) fn ids(run_root: &Path, state_root: &Path) -> Result<Vec<ContainerId>
                     let error = crate::chain(&error);
                     tracing::warn!(%error, "failed to delete the files of a removed container");
                 }
-            } else if let Ok(id) = ContainerId::new(name) {
+            } else if let Ok(id) = ContainerId::new(name)
+                && !is_foreign(&Layout::new(run_root, state_root, &id), &id)
+            {
                 ids.insert(id);
             }
         }
     }
     Ok(ids.into_iter().collect())
+}
+
+/// Returns whether a directory belongs to another program. The state directory may be shared, as /srv is.
+fn is_foreign(layout: &Layout, id: &ContainerId) -> bool {
+    let is_empty = fs::read_dir(&layout.state).is_ok_and(|mut files| files.next().is_none());
+    !(crate::id::is_random(id.as_str())
+        || is_empty
+        || layout.run.exists()
+        || matches!(StoredContainer::load(layout), Ok(Some(_))))
 }
 
 /// Kills what a shim that has exited left running: the first process, if its start time still

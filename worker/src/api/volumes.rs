@@ -289,6 +289,7 @@ pub(super) fn status(error: Error) -> Status {
         Error::Mounted { .. }
         | Error::Foreign
         | Error::Lost { .. }
+        | Error::DiskAbsent { .. }
         | Error::Outdated { .. }
         | Error::NotMounted { .. } => Status::failed_precondition(error.to_string()),
         Error::Io { .. } | Error::Mount { .. } | Error::Fill { .. } => {

@@ -98,6 +98,9 @@ impl Worker {
         let link_source = Some((kernel.reconciler(), kernel.reach(), config.run_dir.clone()));
         let wireguard = Wireguard { choice, kernel: link_source, run_key };
         Volumes::new(&config.state_dir).remove_leftovers();
+        if let Err(error) = Volumes::new(&config.state_dir).check_disk() {
+            tracing::warn!(%error, "no volume can be created");
+        }
         let images = Images::open(&config.state_dir, config.registries.clone())?;
         let state_dir = &config.state_dir;
         let plugins = Plugins::of_host(state_dir, &config.run_dir, config.registries.clone());

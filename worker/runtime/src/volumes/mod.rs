@@ -17,6 +17,7 @@ mod fill;
 mod mark;
 mod moving;
 mod of_plugins;
+mod own_disk;
 mod record;
 mod scratch;
 mod summary;
@@ -34,6 +35,7 @@ use weft_model::spec::{Field, Invalid, Mount, check_volume_name};
 pub(crate) use copy::attributes as copy_attributes;
 pub use mark::{bound, copies};
 pub use of_plugins::PluginMount;
+pub use own_disk::OWN_DISK;
 pub use record::Record;
 pub use scratch::Scratch;
 
@@ -85,6 +87,10 @@ pub enum Error {
          weft volume bind {name} NODE"
     )]
     Outdated { name: String },
+    #[error(
+        "the disk of the volumes is not mounted at {path:?}; to go on without it, remove {marker:?}"
+    )]
+    DiskAbsent { path: PathBuf, marker: PathBuf },
     #[error("the files of volume {name} belong to a plugin or another file system")]
     NotLocal { name: String },
     #[error("volume {name} is not mounted by its plugin")]
@@ -185,6 +191,11 @@ impl Volumes {
         self.directory.join(name).join(DATA)
     }
 
+    /// Returns the path of the file that describes a volume.
+    pub fn record_path(&self, name: &str) -> PathBuf {
+        self.directory.join(name).join(RECORD)
+    }
+
     /// Creates a volume, or returns the existing one of that name, whatever its options.
     pub fn create(
         &self,
@@ -208,6 +219,7 @@ impl Volumes {
     /// # Errors
     /// If the disk fails.
     pub fn create_new(&self, name: &str, record: &Record) -> Result<(), Error> {
+        self.check_disk()?;
         let new = self.scratch()?;
         let data = new.data();
         // The umask of this process may have removed permissions.
@@ -260,7 +272,8 @@ impl Volumes {
         let entries = fs::read_dir(&self.directory).into_iter().flatten().flatten();
         for entry in entries {
             let (path, partial) = (entry.path(), entry.path().join(fill::NEW_FILL));
-            if entry.file_name().as_encoded_bytes().starts_with(b".") {
+            if entry.file_name().to_str().is_some_and(is_leftover) {
+                tracing::info!(path = %path.display(), "removing the leftover of a volume");
                 drop(Removed(path));
             } else if partial.exists()
                 // A container that an earlier daemon is creating may still be copying.
@@ -407,6 +420,13 @@ pub fn anonymous(mounts: &[Mount]) -> Vec<String> {
         _ => None,
     };
     mounts.iter().filter_map(name).collect()
+}
+
+/// Returns whether a name is that of a volume which is being created or removed. The directory may have the
+/// files of other programs, such as `.snapshots`.
+fn is_leftover(name: &str) -> bool {
+    let random = name.strip_prefix('.').and_then(|name| name.strip_suffix(".new"));
+    random.is_some_and(crate::id::is_random)
 }
 
 #[cfg(test)]
