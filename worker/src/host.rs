@@ -4,6 +4,7 @@
 pub mod backups;
 pub(crate) mod etc_files;
 pub mod facts;
+pub mod faulty_mounts;
 pub mod mounted_disks;
 pub mod name_service;
 pub mod netns;

@@ -9,7 +9,11 @@ use weft_model::{
 };
 use weft_worker::{
     diagnostics::doctor::platform::Platform,
-    host::{backups, mounted_disks, resources, silent_mounts},
+    host::{
+        backups,
+        faulty_mounts::{self, Mounted},
+        mounted_disks, resources, silent_mounts,
+    },
     network::desired::AssignmentIndex,
     runtime::ContainerId,
 };
@@ -54,6 +58,7 @@ impl Node {
                 .map(|task| task.id)
                 .collect(),
             silent_mounts: self.silent_mounts(&tasks),
+            faulty_mounts: self.faulty_mounts(&tasks),
             shortages,
             missing_controllers: Platform::read_missing_controllers()
                 .into_iter()
@@ -91,6 +96,40 @@ impl Node {
         let silent = silent_mounts::among(probed.into_values().collect());
         users.retain(|(_, _, path)| silent.contains(path));
         users.into_iter().map(|(task, mount, _)| (task, mount.target().to_owned())).collect()
+    }
+
+    /// Returns the faults of the mounts to which tasks write.
+    fn faulty_mounts(&self, tasks: &[&Task]) -> BTreeMap<TaskId, String> {
+        let mut users = BTreeMap::new();
+        // Such a container may have mounted something at the target itself.
+        let may_mount = |task: &Task| {
+            let mut added = task.container.cap_add.iter();
+            task.container.privileged
+                || added.any(|name| name.ends_with("SYS_ADMIN") || name == "ALL")
+        };
+        for task in tasks.iter().filter(|task| !may_mount(task)) {
+            for mount in &task.container.mounts {
+                let Some((source, writable)) = self.local_source(mount) else { continue };
+                let Some(root) = self.running_root(task) else { break };
+                let target = mount.target().to_owned();
+                users.insert(Mounted { root, target, source, writable }, task.id);
+            }
+        }
+        let faults = faulty_mounts::among(&users.keys().cloned().collect());
+        faults.into_iter().map(|(mount, fault)| (users[&mount], fault)).collect()
+    }
+
+    /// Returns the directory of the host that a mount writes, and for a volume the file of its record.
+    fn local_source(&self, mount: &Mount) -> Option<(PathBuf, Option<PathBuf>)> {
+        match mount {
+            Mount::Bind { source, access: Access::ReadWrite, .. } => Some((source.into(), None)),
+            Mount::Volume { name, access: Access::ReadWrite, .. } => {
+                let volumes = self.worker.volumes();
+                let volume = volumes.get(name).ok().filter(|own| own.check_local().is_ok())?;
+                Some((volume.mountpoint, Some(volumes.record_path(name))))
+            }
+            _ => None,
+        }
     }
 
     /// Returns the path or the name of what a mount shows, unless the state directory holds it.

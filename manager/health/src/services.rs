@@ -97,7 +97,7 @@ impl Services {
         }
         problems.extend(ignored_limit(state, service));
         problems.extend(paused(state, service));
-        problems.extend(silent_mount(state, service));
+        problems.extend(silent_mount(state, service).or_else(|| faulty_mount(state, service)));
         problems.extend(missing_primary(state, service));
 
         let subject = Subject::new("hazard", &service.spec.name).of(service.id);
@@ -166,6 +166,20 @@ fn silent_mount(state: &State, service: &Service) -> Option<Problem> {
             node.hostname
         );
         let hint = format!("check its server; on {}: dmesg", node.hostname);
+        Some(subject.problem("mount", Severity::Critical, text, hint))
+    })
+}
+
+fn faulty_mount(state: &State, service: &Service) -> Option<Problem> {
+    state.tasks_of(service.id).filter(|task| task.is_live()).find_map(|task| {
+        let node = &state.node(task.node?)?.description;
+        let fault = node.health.faulty_mounts.get(&task.id)?;
+        let subject = Subject::new("service", &service.spec.name).of(service.id);
+        let text = format!("{subject}: in {} on {}, {fault}", task.name(), node.hostname);
+        let hint = format!(
+            "on {}: dmesg; findmnt; save what the task has written, then: weft service update --force {}",
+            node.hostname, service.spec.name
+        );
         Some(subject.problem("mount", Severity::Critical, text, hint))
     })
 }

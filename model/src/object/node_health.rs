@@ -17,6 +17,8 @@ pub struct NodeHealth {
     pub paused_tasks: BTreeSet<TaskId>,
     /// For each task that has one, the path of a mount whose file system has stopped answering.
     pub silent_mounts: BTreeMap<TaskId, String>,
+    /// For each task that has one, why a mount does not keep what the task writes.
+    pub faulty_mounts: BTreeMap<TaskId, String>,
     /// The cgroup controllers that the kernel lacks.
     pub missing_controllers: BTreeSet<String>,
     /// Times of the recent backups that this node has made, by volume or [`Self::CLUSTER_STATE`].

@@ -16,6 +16,7 @@ pub(super) fn health(health: &NodeHealth) -> v1::NodeHealth {
         missing_controllers,
         paused_tasks,
         silent_mounts,
+        faulty_mounts,
         backups,
     } = health.clone();
     let shortages = shortages.into_iter().map(|Shortage { resource, percent, hint }| {
@@ -30,6 +31,7 @@ pub(super) fn health(health: &NodeHealth) -> v1::NodeHealth {
         missing_controllers: missing_controllers.into_iter().collect(),
         paused_tasks: paused_tasks.iter().map(ToString::to_string).collect(),
         silent_mounts: silent_mounts.into_iter().map(|(id, path)| (id.to_string(), path)).collect(),
+        faulty_mounts: faulty_mounts.into_iter().map(|(id, text)| (id.to_string(), text)).collect(),
         backups: backups.collect(),
     }
 }
@@ -42,6 +44,7 @@ pub(super) fn health_of(wire: v1::NodeHealth) -> NodeHealth {
         missing_controllers,
         paused_tasks,
         silent_mounts,
+        faulty_mounts,
         backups,
     } = wire;
     let cut = |text: String| format!("{text:.TEXT_MAX$}");
@@ -55,10 +58,13 @@ pub(super) fn health_of(wire: v1::NodeHealth) -> NodeHealth {
     });
     let silent_mounts =
         silent_mounts.into_iter().filter_map(|(id, path)| Some((id.parse().ok()?, cut(path))));
+    let faulty_mounts =
+        faulty_mounts.into_iter().filter_map(|(id, text)| Some((id.parse().ok()?, cut(text))));
     NodeHealth {
         start_error: cut(start_error),
         paused_tasks: paused_tasks.iter().flat_map(|id| id.parse()).take(TASKS_MAX).collect(),
         silent_mounts: silent_mounts.take(TASKS_MAX).collect(),
+        faulty_mounts: faulty_mounts.take(TASKS_MAX).collect(),
         shortages: shortages.collect(),
         missing_controllers: missing_controllers.into_iter().take(ITEMS_MAX).map(cut).collect(),
         backups: backups.collect(),
