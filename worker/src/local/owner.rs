@@ -216,22 +216,24 @@ impl LocalOwner {
             Err(Abort::Cancelled) => self.release().await,
             Err(Abort::Failed { exit_code, message }) => {
                 self.release().await;
-                self.not_started(container, exit_code, message, asked, started).await;
+                // The absence of the managers must not end the restart policy of a container that has run.
+                let is_final = asked && !(run.lacks_managers && container.last.is_some());
+                self.not_started(container, exit_code, message, is_final, started).await;
             }
         }
     }
 
-    /// Saves a failed start. A requested start is not repeated.
+    /// Saves a failed start. Unless it `is_final`, the restart policy applies.
     async fn not_started(
         &mut self,
         container: &Container,
         exit_code: i32,
         message: String,
-        asked: bool,
+        is_final: bool,
         started: SystemTime,
     ) {
         tracing::warn!(container = %self.id.short(), why = message, "failed to start the container");
-        let again = !asked && container.spec.restart.follows(exit_code, self.restarts);
+        let again = !is_final && container.spec.restart.follows(exit_code, self.restarts);
         let exit = Exit { code: exit_code, error: Some(message.clone()), ..unknown_exit() };
         self.record_end(container, self.last(&exit, started), again).await;
         if again {

@@ -24,6 +24,8 @@ pub(super) struct Run {
     known: Known,
     /// Whether the runtime has the container.
     pub made: bool,
+    /// Whether the start has failed for lack of an answer from the managers.
+    pub lacks_managers: bool,
     /// Contents of /etc at the start.
     texts: Texts,
     host: watch::Receiver<Arc<HostConf>>,
@@ -45,6 +47,7 @@ impl Run {
             container: Arc::clone(container),
             known,
             made,
+            lacks_managers: false,
             texts: Texts::default(),
             host: local.context.host.watch(),
             etc_written: local.etc_written.subscribe(),
@@ -73,12 +76,17 @@ impl Run {
     }
 }
 
+fn is_unanswered(status: &tonic::Status) -> bool {
+    matches!(status.code(), tonic::Code::Unavailable | tonic::Code::DeadlineExceeded)
+}
+
 impl Owner for Run {
     async fn prepare(&mut self) -> Result<Launch, Abort> {
         let (local, container) = (&self.local, &self.container);
         make::check_links(local, container)?;
         make::check_devices(local, container)?;
         let secrets = local.secrets(&container.spec.container).await;
+        self.lacks_managers = secrets.as_ref().is_err_and(is_unanswered);
         let secrets = secrets.map_err(|status| Abort::failed(status.message()))?;
         self.texts = local.texts(container);
         let network = make::namespace(local, container).await?;
@@ -104,7 +112,9 @@ impl Owner for Run {
 
     async fn addresses(&mut self) -> Result<u64, Abort> {
         if on_cluster(&self.container).next().is_some() {
-            self.local.wait_for_addresses(&self.container).await.map_err(Abort::failed)?;
+            let known = self.local.wait_for_addresses(&self.container).await;
+            self.lacks_managers = known.is_err();
+            known.map_err(Abort::failed)?;
         }
         Ok(self.local.state().revision())
     }
@@ -134,6 +144,7 @@ impl Owner for Run {
         }
         for endpoint in on_cluster(container) {
             let confirmed = local.backend.ask(&LeaderRequest::Ready(endpoint.attachment)).await;
+            self.lacks_managers = confirmed.as_ref().is_err_and(is_unanswered);
             confirmed.map_err(|status| Abort::failed(status.message()))?;
         }
         failpoint!("local.start.connected");
