@@ -94,6 +94,12 @@ impl ImageName {
         Ok(ImageName { host: host.to_owned(), repository, tag, digest })
     }
 
+    /// Parses a name that has neither a tag nor a digest.
+    pub fn parse_untagged(text: &str) -> Option<ImageName> {
+        let last = text.rsplit('/').next()?;
+        ImageName::parse(text).ok().filter(|_| !last.contains([':', '@']))
+    }
+
     /// Returns the short form shown to users: `nginx:1.27`.
     pub fn familiar(&self) -> String {
         format!("{}{}", self.familiar_repository(), self.suffix())

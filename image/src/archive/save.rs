@@ -60,6 +60,16 @@ impl Store {
         archive.output.flush().map_err(Error::Write)
     }
 
+    /// Returns all tags of a name that has none, or else the reference itself.
+    pub fn with_all_tags(&self, reference: &str) -> Vec<String> {
+        let repository =
+            ImageName::parse_untagged(reference).map(|name| name.familiar_repository());
+        let tags = self.images().into_iter().flat_map(|image| image.tags);
+        let own = tags.filter(|tag| Some(tag.familiar_repository()) == repository);
+        let names = Vec::from_iter(own.map(|tag| tag.to_string()));
+        if names.is_empty() { vec![reference.to_owned()] } else { names }
+    }
+
     fn save_image(
         &self,
         id: &Digest,

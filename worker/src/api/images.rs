@@ -281,6 +281,10 @@ impl ImageService for ImageApi {
         if names.is_empty() {
             return Err(Status::invalid_argument("at least one image is required"));
         }
+        let expand = move |store: &Store| {
+            Ok(Vec::from_iter(names.iter().flat_map(|name| store.with_all_tags(name))))
+        };
+        let names = self.images().blocking(expand).await.map_err(image_status)?;
         for name in &names {
             self.images().find(name).await.map_err(image_status)?;
         }

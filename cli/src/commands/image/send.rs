@@ -108,7 +108,11 @@ async fn from_weft(image: &str) -> Result<File, tonic::Status> {
     if !socket.try_exists()? {
         return Err(tonic::Status::unavailable("no daemon"));
     }
-    let request = v1::SaveImagesRequest { images: vec![image.to_owned()] };
+    // Without a tag, the archive would have all tags of the name.
+    let is_id = image.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let latest = weft_image::name::ImageName::parse_untagged(image).filter(|_| !is_id);
+    let image = latest.map_or_else(|| image.to_owned(), |name| name.to_string());
+    let request = v1::SaveImagesRequest { images: vec![image] };
     let mut parts = Client::local(socket).images().save(request).await?.into_inner();
     let mut archive = scratch()?;
     while let Some(part) = parts.message().await? {
