@@ -81,7 +81,8 @@ impl Selection {
                 && container.exit_code.is_some_and(|known| Ok(known) == code.parse())
         };
         let is_task = !container.service_id.is_empty();
-        self.filters.prefix_of("id", &container.id)
+        // An empty variable in a script must not select all.
+        self.filters.any("id", |start| !start.is_empty() && container.id.starts_with(start))
             && self.filters.word("status", &container.status)
             && self.filters.word("health", health(container))
             && self.filters.labels("label", &container.labels)

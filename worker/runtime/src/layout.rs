@@ -81,6 +81,11 @@ impl Layout {
         self.run.join("env.json")
     }
 
+    /// Exists once a start has prepared the volumes.
+    pub fn ran(&self) -> PathBuf {
+        self.state.join("ran")
+    }
+
     /// Exists while Weft itself keeps the container frozen.
     pub fn suspended(&self) -> PathBuf {
         self.run.join("suspended")

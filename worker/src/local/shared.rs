@@ -1,6 +1,9 @@
 //! Namespaces and volumes that a new container shares with existing ones.
 
-use std::{collections::BTreeSet, path::PathBuf};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 
 use weft_model::{
     Rejected, State,
@@ -16,12 +19,17 @@ pub(super) fn resolve(wire: &mut v1::RunSpec, state: &State) -> Result<(), Rejec
             *mode = format!("container:{}", state.container_named(name)?.id);
         }
     }
-    // On the same path, the container's own mount wins, and then the last one given.
-    let mut targets: BTreeSet<_> =
-        spec.mounts.iter().map(|own| PathBuf::from(&own.target)).collect();
+    // On the same path, the container's own mount wins, and then the last one given. As in Docker, `-v PATH`
+    // only asks for some volume, so it comes last.
+    let is_bare = |own: &v1::Mount| {
+        own.r#type == "volume" && own.source.is_empty() && !wire.long_mounts.contains(&own.target)
+    };
+    let given = spec.mounts.iter().filter(|own| !is_bare(own));
+    let mut targets: BTreeSet<_> = given.map(|own| PathBuf::from(&own.target)).collect();
     for text in wire.volumes_from.iter().rev() {
         for shared in mounts_of(text, state)? {
             if targets.insert(PathBuf::from(&shared.target)) {
+                spec.mounts.retain(|own| Path::new(&own.target) != Path::new(&shared.target));
                 spec.mounts.push(shared);
             }
         }

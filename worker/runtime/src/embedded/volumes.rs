@@ -26,7 +26,7 @@ impl Embedded {
             on_own_thread(|| {
                 let root =
                     mount_read_only(&image).map_err(Error::os("cannot open the image's files"))?;
-                provide(&config.id, &mounts, &volumes, &root, None)
+                provide(&config.id, &mounts, &volumes, &root, None, false)
             })
         })
         .await

@@ -110,6 +110,7 @@ fn mount_stopped(request: &Request, layout: &Layout) -> Result<(), Error> {
         &Volumes::new(layout.node_state()),
         &root,
         None,
+        layout.ran().exists(),
     )?;
     super::subpaths::provide(&config.spec.mounts, layout)?;
     // They exist only while the container runs.

@@ -73,8 +73,18 @@ fn create(layout: &Layout, network: Option<&Path>) -> Result<i32, Refused> {
     let flags = if guarded { MsFlags::empty() } else { MsFlags::MS_NODEV };
     rootfs::mount_overlay(&image, layer, layout, flags, config.volatile).map_err(refused)?;
     let node_volumes = Volumes::new(layout.node_state());
-    volumes::provide(&config.id, &config.spec.mounts, &node_volumes, &layout.root(), network)
-        .map_err(refused)?;
+    let has_run = layout.ran().exists();
+    volumes::provide(
+        &config.id,
+        &config.spec.mounts,
+        &node_volumes,
+        &layout.root(),
+        network,
+        has_run,
+    )
+    .map_err(refused)?;
+    // Without the record, the next start only fills the empty volumes again.
+    let _ = std::fs::write(layout.ran(), "");
     super::subpaths::provide(&config.spec.mounts, layout).map_err(refused)?;
     let identity = user::find_in(&layout.root(), &config.spec.user, &config.groups())
         .map_err(|e| Refused { code: NOT_EXECUTABLE, reason: e.to_string() })?;

@@ -25,13 +25,15 @@ use crate::{ContainerId, Error, Mount, mounts, rootfs};
 const SERVER: &str = "addr=";
 
 /// Prepares the volumes of a container whose files are mounted at `root`, in the caller's own mount
-/// namespace. `network` is the namespace from which servers are reached.
+/// namespace. `network` is the namespace from which servers are reached. A container that `has_run` fills
+/// only a tmpfs, because it may have emptied the others.
 pub(crate) fn provide(
     container: &ContainerId,
     mounts: &[Mount],
     volumes: &Volumes,
     root: &Path,
     network: Option<&Path>,
+    has_run: bool,
 ) -> Result<(), Error> {
     let mut mounted = BTreeSet::new();
     for mount in mounts {
@@ -51,7 +53,7 @@ pub(crate) fn provide(
         if !subpath.is_empty() {
             continue;
         }
-        if !nocopy {
+        if !nocopy && (!has_run || volume.is_tmpfs()) {
             fill(&volume, root, Path::new(target)).map_err(&failed)?;
         }
         set_first_owner(volume.data(), mount)

@@ -1,0 +1,75 @@
+//! The data of single containers through the steps of an upgrade or a backup, as in Docker.
+
+use weft_tests::{Lab, TIMEOUT, eventually};
+
+use crate::secrets::shell;
+
+/// The container `old` has the file `/data/rows` in the unnamed volume `$VOLUME`. Each script ends with a
+/// command that prints that file.
+const UPGRADES: [&str; 4] = [
+    "weft rm old; weft run --name new -v $VOLUME:/data $IMAGE true; weft rm -v new
+     weft run --rm -v $VOLUME:/data $IMAGE cat /data/rows",
+    "weft rm old; weft run --rm -v $VOLUME:/data $IMAGE true
+     weft run --rm -v $VOLUME:/data $IMAGE cat /data/rows",
+    "weft create --name new --volumes-from old -v /data $IMAGE cat /data/rows; weft rm -v old
+     weft start -a new",
+    "weft create --name new --volumes-from old $IMAGE cat /data/rows; weft rm -v old
+     weft start -a new",
+];
+
+#[test]
+fn unnamed_volume_outlasts_each_way_to_pass_it_on() {
+    let lab = Lab::alone("pass-on", 1);
+    for upgrade in UPGRADES {
+        let script = format!(
+            "weft run --name old -v /data $IMAGE sh -c 'echo precious >/data/rows'
+             VOLUME=$(weft inspect -f '{{{{range .Mounts}}}}{{{{.Name}}}}{{{{end}}}}' old)
+             {upgrade}
+             weft container prune -f"
+        );
+        shell(&lab, 1, &script).prints(&["precious"]);
+    }
+}
+
+#[test]
+fn emptied_volume_stays_as_its_container_has_left_it() {
+    let lab = Lab::alone("emptied", 1);
+    let sh = |script: &str| shell(&lab, 1, script);
+    sh("mkdir ${IMAGE#rootfs:}/spool; touch ${IMAGE#rootfs:}/spool/seed").ok();
+    let consume = "stat -c %u /spool; ls /spool; rm -f /spool/seed; chown 7 /spool";
+    assert_eq!(
+        sh(&format!("weft run --name app -v spool:/spool $IMAGE sh -c '{consume}'")).ok(),
+        "0\nseed"
+    );
+    assert_eq!(sh("weft start -a app").ok(), "7");
+    assert_eq!(sh("weft ps -aq --filter id=").ok(), "");
+}
+
+#[test]
+fn name_without_a_tag_saves_all_tags() {
+    let lab = Lab::alone("all-tags", 1);
+    let archive = lab.image_archive("app:v1");
+    let script = format!(
+        "weft load -i {}; weft tag app:v1 app:v2; weft tag app:v1 other:v3
+         weft save app | tar -xO manifest.json",
+        archive.display()
+    );
+    let manifest = shell(&lab, 1, &script).ok();
+    let tags = manifest.split("RepoTags").nth(1).expect("a list of tags");
+    assert!(
+        tags.contains("app:v1") && tags.contains("app:v2") && !tags.contains("other"),
+        "{tags}"
+    );
+}
+
+#[test]
+fn restart_without_managers_keeps_the_restart_policy() {
+    let lab = Lab::cluster("restart-alone", 1, 1);
+    let worker = |script: &str| shell(&lab, 2, script);
+    lab.host(1).cli("network create -d overlay --attachable net").ok();
+    worker("weft run -d --name app --restart always --network net --stop-signal KILL $IMAGE sleep 1000").ok();
+    lab.host(1).kill9();
+    assert!(worker("weft restart app").code != 0);
+    lab.host(1).start();
+    eventually("the container is back", TIMEOUT * 3, || worker("weft exec app true").text());
+}
