@@ -304,9 +304,16 @@ pub(super) fn ids(run_root: &Path, state_root: &Path) -> Result<Vec<ContainerId>
 
 /// Returns whether a directory belongs to another program. The state directory may be shared, as /srv is.
 fn is_foreign(layout: &Layout, id: &ContainerId) -> bool {
-    let is_empty = fs::read_dir(&layout.state).is_ok_and(|mut files| files.next().is_none());
+    // A creation that was interrupted leaves nothing but a part of the configuration.
+    let is_unfinished = |file: fs::DirEntry| {
+        file.path() == layout.config().with_extension("json.new")
+            || (file.path() == layout.config()
+                && fs::read(file.path()).is_ok_and(|text| text.starts_with(b"{\"config\":")))
+    };
+    let is_begun =
+        fs::read_dir(&layout.state).is_ok_and(|files| files.flatten().all(is_unfinished));
     !(crate::id::is_random(id.as_str())
-        || is_empty
+        || is_begun
         || layout.run.exists()
         || matches!(StoredContainer::load(layout), Ok(Some(_))))
 }

@@ -216,8 +216,8 @@ impl LocalOwner {
             Err(Abort::Cancelled) => self.release().await,
             Err(Abort::Failed { exit_code, message }) => {
                 self.release().await;
-                // The absence of the managers must not end the restart policy of a container that has run.
-                let is_final = asked && !(run.lacks_managers && container.last.is_some());
+                // The absence of the managers must not end the restart policy. Only the first start fails for good.
+                let is_final = asked && !(run.lacks_managers && container.starts > 1);
                 self.not_started(container, exit_code, message, is_final, started).await;
             }
         }
