@@ -8,6 +8,7 @@ pub mod faulty_mounts;
 pub mod mounted_disks;
 pub mod name_service;
 pub mod netns;
+mod readings;
 pub mod resolv_conf;
 pub mod resources;
 pub mod silent_mounts;

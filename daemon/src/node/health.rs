@@ -38,7 +38,7 @@ impl Node {
             .iter()
             .flat_map(|task| &task.container.mounts)
             .filter_map(|mount| self.written_path(mount));
-        let mounted = mounted_disks::fullest(written.collect(), state_dir);
+        let mounted = mounted_disks::fullest(&written.collect(), state_dir);
         let mut shortages = self
             .worker
             .traffic()

@@ -60,7 +60,8 @@ impl State {
         let mut by_age: Vec<_> =
             self.requests.iter().map(|(request, kept)| (kept.at, request.clone())).collect();
         by_age.sort();
-        let (now, half) = (self.now, by_age.len() / 2);
+        let now = self.now;
+        let half = by_age.len() / 2;
         let keeps_recent = self.level >= KEEPS_RECENT && by_age.len() < RECENT_MAX;
         for (index, (at, request)) in by_age.into_iter().enumerate() {
             let is_spared = keeps_recent && now.since(at) < RECENT;

@@ -82,8 +82,14 @@ impl State {
             let (kind, name) = (spec.kind.word().to_owned(), spec.name.clone());
             return Err(Rejected::Exists { kind, name, id: other.id.short() });
         }
-        let (meta, spec, data) = (self.new_meta(), spec.clone(), data.clone());
-        let secret = Secret { id, meta, spec, number: 1, data, earlier: BTreeMap::new() };
+        let secret = Secret {
+            id,
+            meta: self.new_meta(),
+            spec: spec.clone(),
+            number: 1,
+            data: data.clone(),
+            earlier: BTreeMap::new(),
+        };
         self.secrets.insert_mut(id, Arc::new(secret));
         self.check_secret_space().map(|()| Applied::of(id))
     }

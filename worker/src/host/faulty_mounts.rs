@@ -6,15 +6,13 @@ use std::{
     io::ErrorKind,
     os::unix::fs::MetadataExt as _,
     path::PathBuf,
-    sync::Mutex,
-    thread::{self, JoinHandle},
 };
 
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
 
-use crate::mutex::lock;
+use super::readings::Readings;
 
-static PROBES: Mutex<BTreeMap<Mounted, Probe>> = Mutex::new(BTreeMap::new());
+static FAULTS: Readings<Mounted, String> = Readings::new();
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Mounted {
@@ -26,27 +24,9 @@ pub struct Mounted {
     pub writable: Option<PathBuf>,
 }
 
-#[derive(Default)]
-struct Probe {
-    fault: Option<String>,
-    next: Option<JoinHandle<Option<String>>>,
-}
-
-/// Returns the faults as of the last call. Never blocks, because any of the file systems may hang.
+/// Returns the faults as of the last call. Never blocks.
 pub fn among(mounts: &BTreeSet<Mounted>) -> BTreeMap<Mounted, String> {
-    let mut probes = lock(&PROBES);
-    probes.retain(|mount, _| mounts.contains(mount));
-    for mount in mounts {
-        let probe = probes.entry(mount.clone()).or_default();
-        if let Some(done) = probe.next.take_if(|thread| thread.is_finished()) {
-            probe.fault = done.join().ok().flatten();
-        }
-        if probe.next.is_none() {
-            let mount = mount.clone();
-            probe.next = thread::Builder::new().spawn(move || mount.fault()).ok();
-        }
-    }
-    probes.iter().filter_map(|(mount, probe)| Some((mount.clone(), probe.fault.clone()?))).collect()
+    FAULTS.advance(mounts, Mounted::fault)
 }
 
 impl Mounted {
