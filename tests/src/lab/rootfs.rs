@@ -6,6 +6,7 @@ use std::{
     os::unix::fs::symlink,
     path::{Path, PathBuf},
     process::Command,
+    sync::{Mutex, PoisonError},
 };
 
 use super::command::built;
@@ -14,6 +15,9 @@ const BUSYBOX: &str = "/bin/busybox";
 
 /// Creates the root file system below `dir`, unless it exists.
 pub fn make(dir: &Path) -> PathBuf {
+    // Threads of a test share its lab, and none may see the directory before it is complete.
+    static MAKING: Mutex<()> = Mutex::new(());
+    let _only_maker = MAKING.lock().unwrap_or_else(PoisonError::into_inner);
     let root = dir.join("rootfs");
     if root.exists() {
         return root;
