@@ -3,9 +3,9 @@
 //!
 //! [`draw`] turns a seed into a script, of the lines in [`repertoire`]. [`play`] carries it out in a
 //! [`world`], with [`typing`], [`maintenance`], [`faults`] and edits of a [`stack`] file. The judges
-//! are [`records`], [`intent`], [`visitor`], [`guards`], [`keys`] and [`alerts`]; [`settle`] asks them
-//! all, with the help of [`repair`]. [`shrink`] shortens a script that fails. [`coverage`] and
-//! [`survey`] test the operator itself.
+//! are [`records`], [`intent`], [`visitor`], [`guards`], [`keys`], [`releases`] and [`alerts`];
+//! [`settle`] asks them, with the help of [`repair`]. [`shrink`] shortens a script that fails.
+//! [`coverage`] and [`survey`] test the operator itself.
 //! [`paths`] cuts links among five hosts instead.
 
 mod alerts;
@@ -20,6 +20,7 @@ mod members;
 mod paths;
 mod play;
 mod records;
+mod releases;
 mod repair;
 mod repertoire;
 mod settle;
@@ -70,6 +71,8 @@ enum Verdict {
     StuckUpdate,
     /// A command has stopped too many members of a database.
     LostQuorum,
+    /// A release serves although its migration has failed.
+    UnmigratedRelease,
     /// A daemon, the command line or the lab has panicked.
     Panic,
 }

@@ -62,6 +62,7 @@ impl World {
             ["found", managers] => self.found(managers.parse().expect("a number of managers"))?,
             ["slow-stops"] => self.write("witness/slow", ""),
             ["wait", millis] => sleep(Duration::from_millis(millis.parse().expect("milliseconds"))),
+            ["watch-release"] => self.watch_release()?,
             ["settle"] => self.settle()?,
             ref words => self.fault(words)?,
         }

@@ -10,6 +10,7 @@
 //! | `laptop weft ARGS` | a command that logs in to the hosts: see [`super::maintenance`] |
 //! | `quorum weft ARGS` | a command that must leave a database its quorum: see [`super::members`] |
 //! | `edit ...` | a change of the stack file: see [`super::stack`] |
+//! | `watch-release` | checks that a failed release does not serve: see [`super::releases`] |
 //! | `settle` | ends all faults, and waits until the cluster serves |
 //! | any other | see [`super::faults`] |
 //!
@@ -106,6 +107,13 @@ const STACKS: Lines = &[
     (
         2,
         "edit {release $part stop-first|rename $part}; $deploy; weft stack rollback $wait shop {|--keep-restrictions|1}",
+    ),
+    (
+        2,
+        "settle; edit fail migrate {pause|rollback}; $deploy; \
+         {weft secret update $wait shop_password stack.yml|weft secret update --detach shop_password stack.yml|\
+         weft service scale $wait @web=3|weft node drain $a|weft service rebalance --detach @web|kill-daemon @leader; mend}; \
+         watch-release; edit cure migrate; settle; weft stack deploy --prune -c stack.yml shop",
     ),
 ];
 

@@ -1,8 +1,9 @@
 //! The operator's services: the stack `shop` with its edits, and `store`, which is in no stack.
 //!
 //! `db` is a ledger on the volume `data`, and `store` one on `files`. `web` has a route, a health
-//! check and a relative mount, and waits for `migrate`. `job` and `side` share volumes on purpose, and
-//! write other files. Weft chooses the published ports, so no clash of ports prevents a second writer.
+//! check, a secret and a relative mount, and waits for `migrate`. `job` and `side` share volumes on
+//! purpose, and write other files. Weft chooses the published ports, so no clash of ports prevents a
+//! second writer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,13 +35,21 @@ pub struct Stack {
     parts: BTreeMap<String, Value>,
     renamed: BTreeSet<String>,
     release: u32,
+    /// The `failure_action` of `web`, while the migration in the file cannot succeed.
+    failure_action: Option<String>,
 }
 
 impl Stack {
     pub fn new(rootfs: String, witness: String) -> Self {
-        let (parts, renamed) = Default::default();
-        let mut stack =
-            Self { rootfs, witness, parts, renamed, release: 0, restrictions: Restrictions::All };
+        let mut stack = Self {
+            rootfs,
+            witness,
+            parts: BTreeMap::new(),
+            renamed: BTreeSet::new(),
+            release: 0,
+            failure_action: None,
+            restrictions: Restrictions::All,
+        };
         stack.edit("add", "migrate", &[]);
         stack.edit("add", "db", &[]);
         stack.edit("add", "web", &[]);
@@ -79,6 +88,11 @@ impl Stack {
                 service["environment"]["RELEASE"] = json!(self.release.to_string());
                 service["deploy"]["update_config"]["order"] = json!(order);
             }
+            ("fail", [action]) => {
+                self.release += 1;
+                self.failure_action = Some((*action).to_owned());
+            }
+            ("cure", []) => self.failure_action = None,
             _ => panic!("no such edit: {verb} {part} {args:?}"),
         }
     }
@@ -103,6 +117,11 @@ impl Stack {
             Some((self.service(part), service["deploy"]["replicas"].as_u64()?))
         };
         self.parts.iter().filter_map(replicas).collect()
+    }
+
+    /// Returns the value of `SCHEMA` that `web` has, while the migration in the file cannot succeed.
+    pub fn failing_schema(&self) -> Option<u32> {
+        self.failure_action.as_ref().map(|_| self.release)
     }
 
     pub fn is_valid(&self) -> bool {
@@ -137,6 +156,14 @@ impl Stack {
             "migrate" => service["environment"]["RELEASE"] = json!(self.release.to_string()),
             _ => {}
         }
+        match (part, &self.failure_action) {
+            ("migrate", Some(_)) => service["command"] = json!("false"),
+            ("web", Some(action)) => {
+                service["environment"]["SCHEMA"] = json!(self.release.to_string());
+                service["deploy"]["update_config"]["failure_action"] = json!(action);
+            }
+            _ => {}
+        }
         // The judges tell the services of processes by this.
         service["environment"]["SERVICE"] = json!(self.service(part));
         service
@@ -153,7 +180,9 @@ impl Stack {
             "driver_opts": { "encrypted": "" },
             "ipam": { "config": [{ "subnet": format!("{SUBNET}0/24") }] },
         } });
-        json!({ "services": services, "volumes": volumes, "networks": networks }).to_string()
+        let secrets = json!({ "password": { "file": "password" } });
+        json!({ "services": services, "volumes": volumes, "networks": networks, "secrets": secrets })
+            .to_string()
     }
 
     /// Returns the arguments of `service create` for `store`.
@@ -184,6 +213,7 @@ impl Stack {
                 "init": true,
                 "ports": ["80"],
                 "volumes": ["./site:/site:ro"],
+                "secrets": ["password"],
                 "depends_on": { "migrate": { "condition": "service_completed_successfully" } },
                 "healthcheck": {
                     "test": ["CMD", "wget", "-qO-", "http://127.0.0.1/"],

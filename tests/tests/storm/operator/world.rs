@@ -105,6 +105,7 @@ impl World {
         fs::rename(image, world.lab.dir().join("image.tar")).expect("the image was written");
         world.write("stack.yml", &world.stack.file());
         world.write("input", "");
+        world.write("password", "first");
         for page in ["/index.html", "/admin/index.html", PAGE] {
             world.write(&format!("site{page}"), "shop");
         }
