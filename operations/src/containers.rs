@@ -1,5 +1,7 @@
 //! Containers: the filters of lists, and the JSON with the volumes of the node.
 
+use std::collections::BTreeMap;
+
 use weft_client::{Client, Error, once};
 use weft_docker_types::{
     filter::{FilterError, Filters, Pattern},
@@ -35,6 +37,8 @@ pub struct Selection {
     names: Pattern,
     /// The filters whose value is a name, and therefore not the start of another object's ID.
     by_name: Vec<(String, String)>,
+    /// The ID of the image that each value of `ancestor` means now, if the node has one.
+    ancestors: BTreeMap<String, String>,
     before: Option<Created>,
     since: Option<Created>,
 }
@@ -47,15 +51,21 @@ impl Selection {
         let before = created_of(client, filters.last("before")).await?;
         let since = created_of(client, filters.last("since")).await?;
         let mut by_name = Vec::new();
+        let mut ancestors = BTreeMap::new();
         for (key, value) in given {
             let key = key.to_ascii_lowercase();
+            if key == "ancestor"
+                && let Ok((image, _)) = images::get(client, "ps", value).await
+            {
+                ancestors.insert(value.clone(), image.id);
+            }
             let is_ambiguous =
                 value.len() < SHORT_ID && value.bytes().all(|it| it.is_ascii_hexdigit());
             if is_ambiguous && is_name(client, &key, value).await {
                 by_name.push((key, value.clone()));
             }
         }
-        Ok(Self { filters, names, by_name, before, since })
+        Ok(Self { filters, names, by_name, ancestors, before, since })
     }
 
     /// Returns whether the filters include stopped containers, as in Docker.
@@ -130,9 +140,13 @@ impl Selection {
     /// Returns whether the container was created from this image, given by name or ID.
     fn is_image(&self, container: &v1::Container, image: &str) -> bool {
         let (id, start) = (digits(&container.image_id), digits(image));
+        // A tag may have moved since the container was created.
+        if let Some(meant) = self.ancestors.get(image).filter(|_| !id.is_empty()) {
+            return digits(meant) == id;
+        }
         let name = ImageName::parse(&container.image);
         container.image == image
-            || !start.is_empty() && self.is_id("ancestor", start, id)
+            || !start.is_empty() && id.starts_with(start)
             || name.is_ok() && name == ImageName::parse(image)
     }
 
@@ -145,13 +159,9 @@ fn digits(image_id: &str) -> &str {
     image_id.strip_prefix("sha256:").unwrap_or(image_id)
 }
 
-/// Returns whether this node knows an image, network or service of that name. A worker knows only
+/// Returns whether this node knows a network or service of that name. A worker knows only
 /// the services of its containers.
 async fn is_name(client: &Client, key: &str, value: &str) -> bool {
-    if key == "ancestor" {
-        let found = images::get(client, "ps", value).await;
-        return found.is_ok_and(|(image, _)| !digits(&image.id).starts_with(value));
-    }
     if key == "network" {
         let spec = networks::find(client, value).await.ok().and_then(|(_, it)| it.spec);
         return spec.is_some_and(|it| it.name == value);

@@ -318,4 +318,7 @@ fn name_in_a_filter_does_not_select_an_id_that_starts_with_it() {
     assert_ne!(made_of(start), "");
     host.weft(&["commit", "-m", "another", "member", start]).ok();
     assert_eq!([start, "sha"].map(made_of), ["", ""]);
+    assert_ne!(made_of("first"), "");
+    host.weft(&["tag", start, "first"]).ok();
+    assert_eq!(made_of("first"), "", "the tag has moved");
 }
