@@ -38,7 +38,7 @@ const NOTIFY_DEADLINE: Duration = Duration::from_secs(5);
 pub async fn leave(node: &Arc<Node>, force: bool) -> Result<Vec<String>, Status> {
     let _changing = node.changing.lock().await;
     let Some(joined) = node.joined() else {
-        return leave_locked(node, force).await.map(|()| Vec::new());
+        return leave_locked(node, force).await;
     };
     let is_copy = node.worker().session_status().borrow().copy;
     let mut warnings = volumes_leaving(node, force)?;
@@ -55,7 +55,7 @@ pub async fn leave(node: &Arc<Node>, force: bool) -> Result<Vec<String>, Status>
     }
     let managers = node.known_managers();
     node.exit().await;
-    node.worker().leave().await;
+    warnings.extend(leave_as_worker(node).await);
     // The original of this copied node is still running.
     if !is_copy {
         notify_leave(&joined, managers, force).await;
@@ -86,7 +86,7 @@ fn volumes_leaving(node: &Node, force: bool) -> Result<Vec<String>, Status> {
 
 /// Removes the cluster data of a locked manager. Without its certificate, it cannot notify the
 /// other managers.
-async fn leave_locked(node: &Arc<Node>, force: bool) -> Result<(), Status> {
+async fn leave_locked(node: &Arc<Node>, force: bool) -> Result<Vec<String>, Status> {
     if !node.is_locked() {
         return Err(not_a_member());
     }
@@ -94,10 +94,16 @@ async fn leave_locked(node: &Arc<Node>, force: bool) -> Result<(), Status> {
         let hint = "if the key is lost: weft cluster leave --force, then weft node rm --force on another manager";
         return Err(locked_with_hint(hint));
     }
-    node.worker().leave().await;
+    let warnings = leave_as_worker(node).await;
     node.membership().erase().map_err(disk_error)?;
     node.set_locked(None);
-    Ok(())
+    Ok(warnings)
+}
+
+/// Removes the cluster's tasks and networks. Returns a warning for each container that was on one.
+async fn leave_as_worker(node: &Node) -> Vec<String> {
+    let warning = |name| format!("container {name} is disconnected from the cluster's networks");
+    node.worker().leave().await.into_iter().map(warning).collect()
 }
 
 fn has_other_managers(manager: &Manager) -> bool {

@@ -73,3 +73,51 @@ fn restart_without_managers_keeps_the_restart_policy() {
     lab.host(1).start();
     eventually("the container is back", TIMEOUT * 3, || worker("weft exec app true").text());
 }
+
+#[test]
+fn container_starts_after_its_node_has_left_the_cluster() {
+    let lab = Lab::cluster("left-container", 1, 1);
+    let worker = |script: &str| shell(&lab, 2, script);
+    lab.host(1).cli("network create -d overlay --attachable net").ok();
+    worker(
+        "weft network create lan
+         for name in running stopped; do
+           weft run -d --name $name --network lan --stop-signal KILL $IMAGE sleep 1000
+           weft network connect net $name
+         done
+         weft stop stopped",
+    )
+    .ok();
+    worker("weft cluster leave").warns(&["container running is disconnected", "container stopped"]);
+    worker("weft restart running; weft start stopped; weft exec running ping -c 1 stopped").ok();
+}
+
+#[test]
+fn container_keeps_its_port_from_services_and_routes_through_a_reboot() {
+    let lab = Lab::cluster("kept-ports", 1, 1);
+    let (manager, worker) = (lab.host(1), lab.host(2));
+    manager.cli("network create -d overlay --attachable net").ok();
+    let run = "weft run -d --name app --restart always --network bridge --network net \
+               -p 80:80 -p 9001:80 --stop-signal KILL $IMAGE peer serve 80";
+    shell(&lab, 2, run).ok();
+    lab.serve("web", &["-p", "9001:80", "--constraint", "node.role==manager"]);
+    manager.cli("route create -d --no-tls a.test web:80").ok();
+    let lacks = |port: &str| worker.cli("doctor").stdout.contains(port);
+    let conflicts = || match ["port 80/tcp", "port 9001/tcp"].map(lacks) {
+        [true, true] => Ok(()),
+        found => Err(format!("{found:?}")),
+    };
+    eventually("the container has the ports", TIMEOUT, conflicts);
+
+    // Without managers, the container starts later than the ports of the cluster are opened.
+    manager.freeze(true);
+    worker.lose_power();
+    worker.start();
+    manager.freeze(false);
+    eventually("the container is back", TIMEOUT * 3, || worker.cli("exec app true").text());
+    eventually("the container has the ports again", TIMEOUT, conflicts);
+    worker.cli("stop app").ok();
+    eventually("the service has its port", TIMEOUT, || {
+        manager.run(&[&lab.peer(), "tcp", &worker.ip(), "9001"]).text()
+    });
+}

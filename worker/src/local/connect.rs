@@ -4,11 +4,13 @@ use std::time::Duration;
 
 use tokio::sync::{oneshot, watch};
 use weft_model::{Command, ContainerId, NetworkId, Rejected, State};
-use weft_model::{command::Named, object::Holder, spec::EndpointSpec};
+use weft_model::{command::Named, object::Endpoint, object::Holder, spec::EndpointSpec};
 use weft_proto::v1;
 
 use super::calls::{known, not_found};
-use super::{LocalEngine, choose, error::CallError, live::Activity, store::Done};
+use super::{
+    LocalEngine, choose, error::CallError, leases::on_cluster, live::Activity, store::Done,
+};
 use crate::cluster::LeaderRequest;
 
 /// How long the kernel and, for cluster networks, the managers may take.
@@ -85,6 +87,33 @@ impl LocalEngine {
             self.backend.ask(&detach).await.map_err(CallError::Managers)?;
         }
         Ok(())
+    }
+
+    /// Disconnects all containers from the networks of a cluster that this node has left, because
+    /// they could not start any more. Returns their names.
+    pub(crate) async fn disconnect_from_cluster(&self) -> Vec<String> {
+        let mut names = Vec::new();
+        for container in self.state().containers() {
+            let leave = |endpoint: &Endpoint| Command::Disconnect {
+                container: container.id,
+                network: endpoint.spec.network,
+            };
+            let commands = Vec::from_iter(on_cluster(container).map(leave));
+            if commands.is_empty() {
+                continue;
+            }
+            let name = &container.spec.name;
+            match self.store.propose(None, move |_| Ok(commands)).await {
+                Ok(_) => {
+                    tracing::info!(container = name, "disconnected from the cluster's networks");
+                    names.push(name.clone());
+                }
+                Err(error) => {
+                    tracing::warn!(container = name, %error, "failed to disconnect the container");
+                }
+            }
+        }
+        names
     }
 
     pub(super) fn has_sandbox(&self, id: ContainerId) -> bool {

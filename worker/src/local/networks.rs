@@ -268,7 +268,7 @@ pub(super) fn host_has_v6() -> bool {
 }
 
 /// Whether another program of the host uses a port.
-pub(super) fn is_taken(protocol: weft_model::spec::Protocol, host: IpAddr, port: u16) -> bool {
+pub(crate) fn is_taken(protocol: weft_model::spec::Protocol, host: IpAddr, port: u16) -> bool {
     use weft_model::spec::Protocol;
     match protocol {
         Protocol::Tcp => std::net::TcpListener::bind((host, port)).is_err(),

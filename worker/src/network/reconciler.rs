@@ -18,6 +18,7 @@ use super::{
 };
 use crate::{cluster::Assigned, host::resolv_conf::HostConf};
 
+mod claims;
 mod errors;
 mod kernel;
 mod paths;

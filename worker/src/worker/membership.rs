@@ -141,9 +141,13 @@ impl Worker {
     }
 
     /// Ends the session and removes everything that belongs to the cluster: containers, links, DNS
-    /// names.
-    pub async fn leave(&self) {
+    /// names. Returns the names of the single containers that have lost a network.
+    pub async fn leave(&self) -> Vec<String> {
         self.session.lock().await.shutdown().await;
+        let disconnected = match &self.local {
+            Some(local) => local.disconnect_from_cluster().await,
+            None => Vec::new(),
+        };
         if !self.clear().await {
             tracing::error!("failed to remove all objects of the cluster");
         }
@@ -153,6 +157,7 @@ impl Worker {
         self.session_status.send_replace(SessionStatus::default());
         self.attachments.set_identity(None);
         self.context.images.set_cluster(None);
+        disconnected
     }
 
     /// Sets whether this node is a locked manager. Its containers keep running.

@@ -13,7 +13,8 @@ use weft_model::{Assignments, Backoff, State, object::Holder};
 use weft_overlay::{Dataplane, FOREIGN_DROP_HINT, HostPolicy, Op, Report, Scope};
 
 use super::{
-    HostKernel, Own, ReconcileStatus, SandboxConfig, errors::SandboxErrors, repairs::Repairs,
+    HostKernel, Own, ReconcileStatus, SandboxConfig, claims, errors::SandboxErrors,
+    repairs::Repairs,
 };
 use crate::cluster::{Assigned, Source};
 use crate::network::desired::{
@@ -93,7 +94,7 @@ impl<K: HostKernel> Loop<K> {
                 desired.counted.retain(|_| defaults.flows);
             }
             if seen.source != Source::None {
-                self.reserve_ports(&mut desired, &scope).await;
+                self.reserve_ports(&seen, &mut desired, &scope).await;
             }
             let desired = Arc::new(desired);
             // A new sandbox has its faults before it has links.
@@ -163,8 +164,13 @@ impl<K: HostKernel> Loop<K> {
     }
 
     /// Binds the ports of services, and leaves those of other programs alone.
-    async fn reserve_ports(&mut self, desired: &mut Dataplane, scope: &Scope) {
-        let unavailable = self.kernel.reserve(&desired.ingress, scope).await;
+    async fn reserve_ports(&mut self, seen: &Inputs, desired: &mut Dataplane, scope: &Scope) {
+        let own = seen.own.as_ref();
+        let awaited = own.map(|(state, _)| claims::against_services(state, &desired.ingress));
+        let awaited = awaited.unwrap_or_default();
+        desired.ingress.ports.retain(|port, _| !awaited.contains_key(port));
+        let mut unavailable = self.kernel.reserve(&desired.ingress, scope).await;
+        unavailable.extend(awaited);
         desired.ingress.ports.retain(|port, _| !unavailable.contains_key(port));
         // Subscribers are woken at the end of the round.
         self.status_sender.send_if_modified(|status| {
@@ -177,7 +183,14 @@ impl<K: HostKernel> Loop<K> {
     async fn serve_routes(&mut self, seen: &Inputs, indexed: &AssignmentIndex<'_>, verify: bool) {
         let address = seen.own.as_ref().and_then(|(_, defaults)| defaults.ip);
         let wanted = indexed.edge().map(|config| WantedEdge { config, address });
-        let error = self.kernel.serve_routes(wanted, verify).await;
+        let own = seen.own.as_ref().filter(|_| wanted.is_some());
+        let error = match own.and_then(|(state, _)| claims::against_edge(state, address)) {
+            Some(reason) => {
+                self.kernel.serve_routes(None, verify).await;
+                Some(reason)
+            }
+            None => self.kernel.serve_routes(wanted, verify).await,
+        };
         self.status_sender.send_if_modified(|status| {
             if let Some(reason) = error.as_ref().filter(|_| status.edge_error != error) {
                 tracing::warn!(reason, "failed to serve the routes");
