@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use super::{Facts, Focus, device, entry, put_all};
+use super::{Facts, Focus, device, entry, put_all, unrouted};
 use crate::dataplane::{Dataplane, Protocol, Publish};
 use crate::kernel::state::{
     Family, Field, Object, Objects, Rule, RuleAction, RuleMatch, Set, setting,
@@ -49,7 +49,11 @@ fn is_translated(publish: &Publish, dataplane: &Dataplane) -> bool {
         !network.internal && device::bridge(publish.network, network).is_some()
     });
     let same_family = publish.host.is_ipv4() == publish.target.is_ipv4();
-    reachable && same_family && !publish.host.is_loopback() && !dataplane.host.respects_firewall
+    reachable
+        && same_family
+        && !publish.host.is_loopback()
+        && !dataplane.host.respects_firewall
+        && !unrouted::shadows(dataplane, publish.network, publish.target)
 }
 
 fn translated(publish: &Publish) -> Object {

@@ -40,6 +40,16 @@ pub(super) fn routed_part(
     move |subnet| !unrouted || subnet.gateway.is_ipv6()
 }
 
+/// Returns whether packets that are translated to an address on `network` would reach a member of
+/// another network, an overlay with that subnet.
+pub(super) fn shadows(dataplane: &Dataplane, network: NetworkKey, address: IpAddr) -> bool {
+    dataplane.networks.iter().any(|(key, other)| {
+        *key != network
+            && ipv4_subnets(other).any(|subnet| subnet.cidr.contains(&address))
+            && is_unrouted(*key, other, dataplane)
+    })
+}
+
 /// Adds the objects in the host.
 pub(super) fn compile(host: &mut Objects, dataplane: &Dataplane, facts: Facts) {
     let networks = dataplane.networks.iter();

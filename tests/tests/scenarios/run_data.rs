@@ -121,3 +121,24 @@ fn container_keeps_its_port_from_services_and_routes_through_a_reboot() {
         manager.run(&[&lab.peer(), "tcp", &worker.ip(), "9001"]).text()
     });
 }
+
+#[test]
+fn port_on_a_bridge_leads_to_its_container_if_an_overlay_has_the_subnet() {
+    let lab = Lab::cluster("same-subnet", 1, 1);
+    let worker = |script: &str| shell(&lab, 2, script);
+    let serve = |name: &str, flags: &str| {
+        let server = format!("sh -c 'echo {name} >/www/index.html; exec httpd -f -h /www'");
+        worker(&format!("weft run -d --name {name} --stop-signal KILL {flags} $IMAGE {server}")).ok();
+    };
+    let answers = |port: u16, name: &str| {
+        let visit = format!("curl -sS -m 2 --noproxy '*' http://{}:{port}/", lab.host(2).ip());
+        eventually(&format!("{name} answers"), TIMEOUT, || lab.outside(&visit).has(name));
+    };
+    lab.host(1).cli("network create -d overlay --attachable --subnet 10.70.0.0/24 net").ok();
+    worker("weft network create --subnet 10.70.0.0/24 lan").ok();
+    serve("public", "--network lan --ip 10.70.0.9 -p 8001:80");
+    answers(8001, "public");
+    serve("member", "--network net --ip 10.70.0.9 -p 8002:80");
+    answers(8002, "member");
+    answers(8001, "public");
+}
