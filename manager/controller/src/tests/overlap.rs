@@ -31,6 +31,10 @@ fn with(setting: &str) -> Mount {
         "shared" => *labels = [(SHARED_LABEL.to_owned(), "true".to_owned())].into(),
         "cache" => *scope = VolumeScope::Node,
         "private" => *name = "data{{.Task.ID}}".to_owned(),
+        "nfs" | "tmpfs" => {
+            let pairs = [("type", setting), ("device", ":/data"), ("o", "addr=10.0.0.9")];
+            *options = pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+        }
         flags => {
             let pairs = [("type", "none"), ("device", "/srv/data"), ("o", flags)];
             *options = pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
@@ -49,7 +53,9 @@ fn task_ends_before_its_successor_writes_its_files() {
         (Mode::Global, "shared", 2),
         (Mode::Global, "cache", 2),
         (Mode::Global, "private", 2),
-        (single, "addr=10.0.0.9", 2),
+        (single, "nfs", 1),
+        (Mode::Global, "nfs", 2),
+        (single, "tmpfs", 2),
     ] {
         let (running, notices) = update(World::new(1, "10.0.0.0/24"), mode, with(setting));
         assert_eq!(running, at_once, "{mode:?} {setting}");

@@ -33,8 +33,8 @@ pub(super) fn notice(state: &State, service: &Service) -> Option<String> {
     ))
 }
 
-/// Returns a volume that is never bound, but has its files on a node's disk and one writer there: that of a
-/// global service, a directory of the host with `o: bind`, or one that a node reports on its disk.
+/// Returns a volume that is never bound, but has one writer: that of a global service, a directory of
+/// the host with `o: bind`, one that a node reports on its disk, or a replica's own on shared storage.
 fn unbound_volume<'a>(state: &State, service: &'a Service) -> Option<&'a str> {
     service.spec.container.mounts.iter().find_map(|mount| {
         let Mount::Volume { name, access, scope, labels, options, driver, .. } = mount else {
@@ -50,14 +50,17 @@ fn unbound_volume<'a>(state: &State, service: &'a Service) -> Option<&'a str> {
             .is_some_and(|first| kinds::is_on_disk(state, &first));
         let is_directory =
             is_reported || flags.split(',').any(|flag| ["bind", "rbind"].contains(&flag.trim()));
+        let is_local = driver.is_empty() || is_reported;
+        let is_remote = kinds::is_on_all_nodes(state, mount);
+        let is_kept = (is_local && is_directory) || is_remote;
         let has_one_writer = match service.spec.mode.replicas() {
-            None => options.is_empty() || is_directory,
-            Some(0 | 1) => is_directory,
+            None => is_local && !is_remote && (options.is_empty() || is_directory),
+            Some(0 | 1) => is_kept,
             Some(_) => {
                 let in_slot = |number| templates::in_slot(name, service, number);
-                is_directory && in_slot(1) != in_slot(2)
+                is_kept && in_slot(1) != in_slot(2)
             }
         };
-        (is_data && (driver.is_empty() || is_reported) && has_one_writer).then_some(name.as_str())
+        (is_data && has_one_writer).then_some(name.as_str())
     })
 }
