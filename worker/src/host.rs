@@ -1,6 +1,7 @@
 //! The host as the worker finds it: its [`facts`], DNS servers ([`resolv_conf`]), files in /etc
 //! and network namespaces ([`netns`]), and the [`memory`] of this process.
 
+pub(crate) mod absent_mounts;
 pub mod backups;
 pub(crate) mod etc_files;
 pub mod facts;

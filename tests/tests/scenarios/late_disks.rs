@@ -85,3 +85,25 @@ fn directories_of_other_programs_outlast_a_start() {
     )
     .ok();
 }
+
+#[test]
+fn nothing_starts_on_the_empty_directory_beneath_a_disk() {
+    let lab = Lab::cluster("absent-disk", 1, 0);
+    let sh = |script: &str| shell(&lab, 1, script);
+    sh("mkdir -p disk/db point used; echo rows >disk/db/table; echo notes >used/file; ln -s point link
+        printf '%s\\n' \"/dev/a $PWD/point ext4 nofail\" \"/dev/b $PWD/used ext4 nofail\" >fstab
+        mount --bind fstab /etc/fstab")
+    .ok();
+    sh("weft run --rm -v $PWD/used:/d $IMAGE cat /d/file").prints(&["notes"]);
+    for path in ["point", "point/db", "link/db"] {
+        sh(&format!("weft run --rm -v $PWD/{path}:/d $IMAGE true"))
+            .refused(125, &["point of /etc/fstab is not mounted"]);
+    }
+    sh("weft service create -d --name db --mount type=bind,src=$PWD/point,dst=/d $IMAGE sleep 1000").ok();
+    shows(&lab, "weft service ps --no-trunc db", "is not mounted");
+    assert_eq!(sh("ls point").ok(), "");
+    sh("mount --bind disk point").ok();
+    eventually("the task has its files", TIMEOUT, || {
+        sh("weft exec db cat /d/db/table").has("rows")
+    });
+}

@@ -128,7 +128,8 @@ fn port_on_a_bridge_leads_to_its_container_if_an_overlay_has_the_subnet() {
     let worker = |script: &str| shell(&lab, 2, script);
     let serve = |name: &str, flags: &str| {
         let server = format!("sh -c 'echo {name} >/www/index.html; exec httpd -f -h /www'");
-        worker(&format!("weft run -d --name {name} --stop-signal KILL {flags} $IMAGE {server}")).ok();
+        worker(&format!("weft run -d --name {name} --stop-signal KILL {flags} $IMAGE {server}"))
+            .ok();
     };
     let answers = |port: u16, name: &str| {
         let visit = format!("curl -sS -m 2 --noproxy '*' http://{}:{port}/", lab.host(2).ip());

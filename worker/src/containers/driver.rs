@@ -130,6 +130,9 @@ impl ContainerDriver {
         for path in Vec::from_iter(host_paths::of(&mounts)) {
             while_wanted(owner, host_paths::answered(path).map(|_error| Ok(()))).await?;
         }
+        if let Some(why) = host_paths::absent_disk(&mounts, &self.context.volumes).await {
+            return Err(Abort::failed(why));
+        }
         let Created { netns, dns, .. } = match config {
             Some(config) => runtime.create(config).await?,
             None => runtime.renew(&self.id).await?,

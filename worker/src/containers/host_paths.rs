@@ -1,11 +1,12 @@
 //! Waits for paths of the host, whose file systems may never answer.
 
-use std::{collections::BTreeMap, fs, sync::Mutex, thread};
+use std::{collections::BTreeMap, fs, path::PathBuf, sync::Mutex, thread};
 
 use tokio::sync::watch;
 use weft_model::spec::Mount;
+use weft_worker_runtime::volumes::Volumes;
 
-use crate::mutex::lock;
+use crate::{host::absent_mounts, mutex::lock};
 
 /// A call of stat(2). It has the error, if any, once its sender is gone.
 type Call = watch::Receiver<Option<String>>;
@@ -32,6 +33,20 @@ pub(crate) async fn answered(path: &str) -> Option<String> {
     };
     while call.changed().await.is_ok() {}
     call.borrow().clone()
+}
+
+/// Returns why a container would start on the empty directory beneath a disk.
+pub(crate) async fn absent_disk(mounts: &[Mount], volumes: &Volumes) -> Option<String> {
+    let of_volume = |mount: &Mount| match mount {
+        Mount::Volume { name, .. } => Some(volumes.data(name)),
+        Mount::Bind { .. } | Mount::Tmpfs { .. } => None,
+    };
+    let paths = of(mounts).map(PathBuf::from).chain(mounts.iter().filter_map(of_volume));
+    let paths = Some(Vec::from_iter(paths)).filter(|paths| !paths.is_empty())?;
+    let find = move || paths.iter().find_map(|path| absent_mounts::above(path));
+    // The task can only fail by a panic, which was logged.
+    let point = weft_proto::task::spawn_blocking(find).await.ok()??;
+    Some(format!("{} of /etc/fstab is not mounted", point.display()))
 }
 
 fn ask(path: String) -> Call {

@@ -385,7 +385,8 @@ impl Owner for TaskOwner<'_> {
             // The managers record an error only with a new state.
             let waiting = task_report(self.task.id, TaskState::Accepted, "accepted");
             let tell = |error| report(self.reports, TaskReport { error, ..waiting.clone() });
-            waits::for_paths(&self.task, &mut self.wanted, tell).await?;
+            let volumes = &self.driver.context.volumes;
+            waits::for_paths(&self.task, volumes, &mut self.wanted, tell).await?;
         }
         self.inherit_image().await?;
         let prepared = self.merge_image().await?;

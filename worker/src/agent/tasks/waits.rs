@@ -12,18 +12,23 @@ use tokio::{
 };
 use weft_model::{Task, spec::ROOTFS};
 use weft_proto::convert::value;
+use weft_worker_runtime::volumes::Volumes;
 
 use crate::containers::{driver::Abort, host_paths};
 
 /// Time after which a task says which path it waits for.
 const SLOW: Duration = Duration::from_secs(3);
+const DISK_POLL: Duration = Duration::from_secs(1);
 
-/// Waits until the task's paths on the host answer, or the task is given up.
+/// Waits until the task's paths on the host answer and are mounted, or the task is given up. After a
+/// failure it could move to another node.
 pub(super) async fn for_paths(
     task: &Task,
+    volumes: &Volumes,
     wanted: &mut watch::Receiver<Option<Arc<Task>>>,
     report: impl Fn(String),
 ) -> Result<(), Abort> {
+    let is_given_up = |task: &Option<Arc<Task>>| !task.as_deref().is_some_and(Task::is_live);
     let root = task.container.image.strip_prefix(ROOTFS).filter(|path| path.starts_with('/'));
     for path in Vec::from_iter(host_paths::of(&task.container.mounts).chain(root)) {
         let mut answered = pin!(host_paths::answered(path));
@@ -31,9 +36,18 @@ pub(super) async fn for_paths(
             continue;
         }
         report(format!("waiting to mount {path}, whose file system does not answer"));
-        let is_given_up = |task: &Option<Arc<Task>>| !task.as_deref().is_some_and(Task::is_live);
         tokio::select! {
             _ = answered => {}
+            Ok(_) = wanted.wait_for(is_given_up) => return Err(Abort::Cancelled),
+        }
+    }
+    let mut told = false;
+    while let Some(why) = host_paths::absent_disk(&task.container.mounts, volumes).await {
+        if !std::mem::replace(&mut told, true) {
+            report(format!("waiting, because {why}"));
+        }
+        tokio::select! {
+            () = sleep(DISK_POLL) => {}
             Ok(_) = wanted.wait_for(is_given_up) => return Err(Abort::Cancelled),
         }
     }
