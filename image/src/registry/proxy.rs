@@ -22,11 +22,7 @@ impl Proxies {
             let mut values = [variable(name), variable(&name.to_lowercase())].into_iter().flatten();
             values.find(|value| !value.trim().is_empty()).unwrap_or_default()
         };
-        let address = |name: &str| {
-            let value = read(name);
-            // The login ends at the last `@`; the matcher would end it at the first.
-            value.trim().replacen('@', "%40", value.matches('@').count().saturating_sub(1))
-        };
+        let address = |name: &str| with_escaped_login(read(name).trim());
         let matcher = Matcher::builder()
             .all(address("ALL_PROXY"))
             .http(address("HTTP_PROXY"))
@@ -47,6 +43,16 @@ impl Proxies {
     pub(super) fn authorization(&self, to: &Uri) -> Option<HeaderValue> {
         self.find(to).filter(|_| !url::is_https(to))?.basic_auth().cloned()
     }
+}
+
+/// Escapes the characters at which the matcher would end a login before the last `@`. It would take a
+/// part of the password for the proxy's address, which errors name.
+fn with_escaped_login(url: &str) -> String {
+    let Some((before, address)) = url.rsplit_once('@') else { return url.to_owned() };
+    let (scheme, login) = before.split_at(before.find("://").map_or(0, |at| at + "://".len()));
+    let escapes = [("@", "%40"), ("#", "%23"), ("/", "%2F"), ("?", "%3F")];
+    let escape = |text: String, (plain, escaped)| text.replace(plain, escaped);
+    format!("{scheme}{}@{address}", escapes.into_iter().fold(login.to_owned(), escape))
 }
 
 /// Returns the `HOST:PORT` and the authorization of the plain HTTP proxy that the environment names
@@ -118,5 +124,10 @@ mod tests {
         let proxy = find(&variables, "http://reg.test").unwrap();
         assert_eq!(proxy.uri(), "http://proxy.test:3128/");
         assert_eq!(proxy.basic_auth().unwrap(), "Basic YW5uOnBAdw==");
+
+        let proxy =
+            find(&[("HTTP_PROXY", "ann:a#b/c?d@proxy.test:3128")], "http://reg.test").unwrap();
+        assert_eq!(proxy.uri(), "http://proxy.test:3128/");
+        assert_eq!(proxy.basic_auth().unwrap(), "Basic YW5uOmEjYi9jP2Q=");
     }
 }
