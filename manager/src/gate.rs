@@ -8,6 +8,7 @@ mod caller;
 mod ending;
 mod expected;
 mod forward;
+mod holdings;
 mod layer;
 mod managers;
 mod person;

@@ -1,14 +1,19 @@
 //! The certificates of routes in the API: checks of those in secrets, and the state of all.
 
-use tonic::Status;
+use tonic::{Code, Status};
 use weft_model::{
     Command, Service, State, Time,
     acme::LETS_ENCRYPT,
     secret::SecretData,
     spec::{Field, Invalid, Route, RouteTls, ServiceSpec},
+    stack,
+    team::Right,
 };
 use weft_proto::{
-    convert::{status::invalid, value::timestamp},
+    convert::{
+        status::{hinted, invalid},
+        value::timestamp,
+    },
     v1,
 };
 
@@ -57,12 +62,31 @@ pub(super) fn check_service(
             let error = Invalid::new(Field::Route, route, "would send passwords in the clear");
             return Err(invalid(&error.hint(hint)));
         }
+        check_takeover(before, route)?;
         after.route_secret(&route.basic_auth).map_or(Ok(()), |it| check_logins(route, &it.data))?;
         match (&route.tls, after.served_certificate(&route.host, &route.tls)) {
             (RouteTls::Secret(name), Some(data)) => check(before, route, name, data, now),
             _ => Ok(()),
         }
     })
+}
+
+/// Refuses a user's secret that would replace the one with which another stack serves the host.
+fn check_takeover(before: &State, route: &Route) -> Result<(), Status> {
+    let Some(grant) = before.grant() else { return Ok(()) };
+    let of_host = || before.routes().filter(|(_, other)| other.host == route.host);
+    let Some(served @ RouteTls::Secret(_)) = of_host().map(|(_, other)| &other.tls).min() else {
+        return Ok(());
+    };
+    let is_foreign = of_host().any(|(service, other)| {
+        other.tls == *served && !grant.allows(Right::Deploy, stack::name(&service.spec.labels))
+    });
+    if is_foreign && route.tls < *served {
+        let message = format!("route {route} would replace another stack's certificate");
+        let hint = "leave out the certificate: all routes of a host share one";
+        return Err(hinted(Code::PermissionDenied, message, Some(hint)));
+    }
+    Ok(())
 }
 
 /// Gives the routes of an earlier spec their present certificates, where clients would refuse their own.
@@ -131,7 +155,22 @@ fn problem(state: &State, host: &str, tls: &RouteTls, now: Time) -> Option<Strin
 pub(super) fn notices(state: &State, service: &Service, now: Time) -> Vec<String> {
     let notice =
         |it: &Route| Some(format!("route {it}: {}", problem(state, &it.host, &it.tls, now)?));
-    service.spec.routes.iter().filter_map(notice).collect()
+    let routes = || service.spec.routes.iter();
+    routes().filter_map(notice).chain(routes().filter_map(|route| unused(state, route))).collect()
+}
+
+/// Returns a notice if the host of a route is served with another secret than the route names.
+fn unused(state: &State, route: &Route) -> Option<String> {
+    let RouteTls::Secret(own) = &route.tls else { return None };
+    let of_host = state.routes().map(|(_, other)| other).filter(|other| other.host == route.host);
+    let first = of_host.min_by_key(|other| &other.tls)?;
+    let [named, served] = [route, first].map(|it| state.served_certificate(&it.host, &it.tls));
+    (named != served).then(|| {
+        format!(
+            "route {route}: secret {own} is not used, because its host has the certificate of route \
+             {first}; give all routes of a host the same"
+        )
+    })
 }
 
 /// Returns whether a route of the service needs a certificate by ACME.

@@ -3,10 +3,10 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use tonic::Status;
-use weft_model::{Node, Task};
+use weft_model::{Node, State, Task, Time, object::StackRelease, stack};
 use weft_proto::{
     Message as _,
-    convert::{port::short_list, status::refused},
+    convert::{port::short_list, status::refused, value},
     v1::{self, agent_service_client::AgentServiceClient},
 };
 
@@ -63,7 +63,11 @@ pub(super) async fn logs(
         (manager.core.ask_nodes(PATIENCE, serves, call).await, Vec::new());
     for (node, answer) in answers.given {
         after.extend(answer.requests.last().and_then(|it| Some((node.id.to_string(), it.time?))));
-        requests.extend(answer.requests.into_iter().map(|it| v1::RoutedRequest {
+        let visible = answer
+            .requests
+            .into_iter()
+            .filter(|request| manager.grant().is_none() || was_for_present_holder(&state, request));
+        requests.extend(visible.map(|it| v1::RoutedRequest {
             node_hostname: node.description.hostname.clone(),
             task: task_of(&state, &it.task).map(Task::name).unwrap_or_default(),
             ..it
@@ -77,6 +81,22 @@ pub(super) async fn logs(
     });
     requests.drain(..requests.len() - kept.count());
     Ok(v1::RouteLogsResponse { requests, notices: Vec::from_iter(notice(&answers.missing)), after })
+}
+
+/// Returns whether a request came when its route was already that of the stack which has it now.
+/// The edges remember requests by the route's name, which another stack may have had.
+fn was_for_present_holder(state: &State, request: &v1::RoutedRequest) -> bool {
+    let Ok((service, route)) = state.route(&request.route) else { return false };
+    let has_route = |release: &&StackRelease| {
+        let mut routes = release.services.iter().flat_map(|spec| &spec.routes);
+        routes.any(|other| other.host == route.host && other.path == route.path)
+    };
+    let releases = stack::name(&service.spec.labels).map(|stack| state.stack_releases(stack));
+    let held = releases.unwrap_or_default().iter().rev().take_while(has_route);
+    let since = held.map(|release| release.time).fold(service.meta.updated, Time::min);
+    // A user's view has only the user's tasks.
+    task_of(state, &request.task).is_some()
+        || request.time.is_some_and(|time| value::time(&time) >= since)
 }
 
 fn notice(missing: &BTreeSet<String>) -> Option<String> {

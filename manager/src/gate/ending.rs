@@ -23,6 +23,7 @@ use tonic::{Status, body::Body};
 use super::{
     Credential, Holder, Rule, admit,
     forward::{leader, trailers},
+    holdings::Holdings,
 };
 use crate::shared::Core;
 
@@ -40,19 +41,20 @@ pub(super) fn end_signal(
     let watched = async move {
         let cluster = core.cluster.to_string();
         let mut changes = core.restrictions.subscribe();
-        let (mut first, is_user) =
-            (None, matches!(credential, Credential::Certificate { holder: Holder::User, .. }));
+        let mut first = None;
+        let is_user = matches!(credential, Credential::Certificate { holder: Holder::User, .. });
         loop {
             // A state that lived across the wait would stay in memory, one for each stream.
-            match admit(rule, &credential, Some(&cluster), Some(&core.store.view())) {
-                Err(denied) => return denied.into(),
-                Ok(caller)
-                    if first.get_or_insert_with(|| caller.grant().cloned()).as_ref()
-                        != caller.grant() =>
-                {
-                    return Status::unavailable("the user's grant has changed");
+            {
+                let state = core.store.view();
+                let caller = match admit(rule, &credential, Some(&cluster), Some(&state)) {
+                    Ok(caller) => caller,
+                    Err(denied) => return denied.into(),
+                };
+                let held = first.get_or_insert_with(|| Holdings::of(caller.grant(), &state));
+                if let Some(why) = held.loss(rule, caller.grant(), &state) {
+                    return Status::unavailable(why);
                 }
-                Ok(_) => {}
             }
             tokio::select! {
                 () = core.closing.cancelled() => return stopped(),

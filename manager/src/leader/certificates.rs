@@ -1,6 +1,7 @@
 //! Orders and renews the certificates of routes. Each host has a task, in which [`schedule`] decides
 //! when to order, and [`order`] talks to the authority. Both go by the state, so a new leader continues.
 
+mod handover;
 mod order;
 mod schedule;
 
@@ -68,8 +69,13 @@ pub(super) async fn run(core: Arc<Core>) {
     let (mut changes, turns) = (core.store.watch(), Arc::new(Semaphore::new(PARALLEL)));
     let signing_in = Arc::default();
     let mut tasks = BTreeMap::<String, (Settings, AbortOnDropHandle<()>)>::new();
+    let mut handover = handover::Handover::default();
     loop {
         changes.mark_unchanged();
+        let kept = handover.follow(&core.store.view(), core.clock.now());
+        if !kept.is_empty() {
+            write(&core, core.clock.now(), kept).await;
+        }
         let (state, now) = (core.store.view(), core.clock.now());
         let mut hosts = state.routed_hosts();
         hosts.retain(|_, tls| **tls == RouteTls::Acme);

@@ -149,7 +149,12 @@ impl<'a> Judge<'a> {
             .state
             .services()
             .filter(|it| it.specs_in_use().any(|spec| secret.is_used_by(spec)));
-        users.try_for_each(|it| self.service(it.id).map(drop))
+        users.try_for_each(|user| {
+            let is_own = self.grant.allows(Right::Deploy, stack::name(&user.spec.labels));
+            let (kind, name) = (secret.spec.kind.word(), &secret.spec.name);
+            require(is_own, &format!("change {kind} {name}, which another stack uses"), "")?;
+            self.service(user.id).map(drop)
+        })
     }
 
     /// Checks a spec against the grant. Settings that the `present` spec has already need none.

@@ -145,7 +145,7 @@ fn name_in(message: &DynamicMessage) -> Option<String> {
             return Some(Vec::from_iter(list.iter().filter_map(|value| value.as_str())).join(","));
         }
     }
-    let keys = "container service volume stack name network image secret plugin node fault start spec services".split(' ');
+    let keys = "container service volume stack name network image secret plugin node fault start directory spec services".split(' ');
     let values = Vec::from_iter(
         keys.filter(|key| message.has_field_by_name(key))
             .filter_map(|key| message.get_field_by_name(key)),

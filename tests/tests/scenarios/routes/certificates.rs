@@ -103,3 +103,31 @@ fn a_leader_that_cannot_reach_the_name_orders_later() {
     });
     assert_eq!(ca.orders(), 1);
 }
+
+#[test]
+fn host_keeps_the_certificate_of_a_secret_until_its_first_order_succeeds() {
+    let lab = Lab::cluster("handover", 1, 0);
+    let ca = prepare(&lab, NINETY_DAYS);
+    for name in ["first", "second"] {
+        ca.self_signed(name, &format!("DNS:{SHOP}"));
+        let stem = ca.file(name);
+        lab.outside(&format!("cat {stem}.pem {stem}.key >{stem}")).ok();
+        weft(&lab, &format!("secret create {name} {stem}")).ok();
+    }
+    web(&lab, "site", "-p 8001:80");
+    web(&lab, "old", "-p 8002:80");
+    weft(&lab, &format!("route create -d --certificate first {SHOP}/old old:80")).ok();
+    weft(&lab, &format!("route create -d --certificate second {SHOP} site:80"))
+        .warns(&["secret second is not used"]);
+    weft(&lab, &format!("route create -d --replace {SHOP} site:80")).ok();
+    let (first, url) = (ca.file("first.pem"), format!("https://{SHOP}"));
+    answers(&lab, &first, NODES[0], &url, "site");
+
+    weft(&lab, "service rm old").ok();
+    weft(&lab, "secret rm first").ok();
+    listed(&lab, "not found in DNS");
+    answers(&lab, &first, NODES[0], &url, "site");
+    ca.point(SHOP, &NODES[..1]);
+    weft(&lab, &format!("route retry {SHOP}"));
+    answers(&lab, &ca.root(), NODES[0], &url, "site");
+}

@@ -1,9 +1,12 @@
 //! Volumes, names and limits keep their owner, whoever comes second.
 
-use std::fs;
+use std::{
+    fs,
+    time::{Duration, Instant},
+};
 
 use serde_json::{Value, json};
-use weft_tests::{Lab, Output, TIMEOUT, eventually, weft_binary};
+use weft_tests::{Lab, Output, TIMEOUT, eventually, stays, weft_binary};
 
 use super::table::cluster;
 
@@ -277,4 +280,81 @@ fn the_build_of_a_user_stays_and_another_user_may_build_the_same() {
         let page = laptop.sh(&format!("weft exec {service} cat /usr/share/nginx/html/index.html"));
         assert_eq!(page.ok(), "new");
     }
+}
+
+#[test]
+fn command_outlasts_a_further_right_but_not_the_move_of_its_service() {
+    let (lab, _registry, image) = cluster("moved-shell");
+    let admin = Deployer::new(&lab, &image, "boss --admin");
+    let user = Deployer::new(&lab, &image, "dev --managers --deploy shop --exec shop");
+    user.deploy("shop", json!({ "services": { "web": {} } })).ok();
+    user.cli("cp compose.yml shop_web.1:/tmp/copy").ok();
+    let script =
+        "sh -c 'touch /tmp/begun; until [ -e /tmp/go ]; do sleep 0.1; done; rm /tmp/go /tmp/begun'";
+    let ends_after = |change: &dyn Fn()| {
+        std::thread::scope(|scope| {
+            let attached = scope.spawn(|| user.cli(&format!("exec shop_web {script}")));
+            eventually("the command runs", TIMEOUT, || {
+                admin.cli("exec shop_web ls /tmp/begun").text()
+            });
+            change();
+            let deadline = Instant::now() + TIMEOUT;
+            while !attached.is_finished() && Instant::now() < deadline {
+                admin.cli("exec shop_web true");
+            }
+            admin.cli("exec shop_web touch /tmp/go");
+            attached.join().unwrap()
+        })
+    };
+    ends_after(&|| {
+        admin.cli("user update dev --read blog").ok();
+        stays("the command runs", Duration::from_secs(2), || {
+            admin.cli("exec shop_web ps").has("/tmp/go")
+        });
+        admin.cli("exec shop_web touch /tmp/go").ok();
+    })
+    .ok();
+    admin.cli("exec shop_web rm -f /tmp/go").ok();
+    let moved = ends_after(&|| {
+        admin.cli("service update -q --label-add com.docker.stack.namespace=vault shop_web").ok();
+    });
+    assert!(moved.stderr.contains("moved to another stack"), "{moved}");
+}
+
+#[test]
+fn next_holder_of_a_name_gets_neither_its_requests_nor_its_certificate() {
+    let (lab, _registry, image) = cluster("next-holder");
+    let user = |stack: &str| {
+        Deployer::new(&lab, &image, &format!("{stack} --managers --deploy {stack} --route *.test"))
+    };
+    let (front, back) = (user("front"), user("back"));
+    let file = |routes: Value| json!({ "services": { "web": { "x-weft-routes": routes } } });
+    let plain = |name: &str| json!({ "name": name, "port": 80, "tls": false });
+    let visit = |user: &Deployer<'_>, path: &str| {
+        eventually("the request is listed", TIMEOUT, || {
+            lab.outside(&format!("curl -s -m 2 --noproxy '*' -H Host:a.test 10.99.0.1{path}"));
+            user.cli("route logs").has(path)
+        })
+    };
+    back.deploy("-d back", file(json!([plain("b.test")]))).ok();
+    front.deploy("-d front", file(json!([plain("a.test")]))).ok();
+    visit(&front, "/payslip");
+    front.cli("stack rm front").ok();
+    back.deploy("-d back", file(json!([plain("a.test")]))).ok();
+    visit(&back, "/own");
+    back.deploy("-d back", file(json!([plain("a.test"), plain("b.test")]))).ok();
+    let listed = back.cli("route logs").ok();
+    assert!(listed.contains("/own") && !listed.contains("/payslip"), "{listed}");
+
+    let ca = lab.pebble(3600);
+    let secured = |name: &str, route: &str| {
+        ca.self_signed(name, "DNS:c.test");
+        let parts = ["pem", "key"].map(|end| fs::read_to_string(ca.file(&format!("{name}.{end}"))));
+        let mut file = file(json!([{ "name": route, "port": 80, "certificate": "tls" }]));
+        file["secrets"] = json!({ "tls": { "content": parts.map(Result::unwrap).concat() } });
+        file
+    };
+    front.deploy("-d front", secured("front", "c.test")).ok();
+    back.deploy("-d back", secured("back", "c.test/api"))
+        .refused(1, &["another stack's certificate"]);
 }
