@@ -34,8 +34,12 @@ impl Daemon {
         attachments::create(&self.0, &what("attach to", &request.network), request).await
     }
 
+    pub async fn all(&self) -> Result<Vec<Attachment>, Error> {
+        attachments::all(&self.0).await
+    }
+
     pub async fn find(&self, owner: &str) -> Result<Attachment, Error> {
-        let found = attachments::all(&self.0).await?.into_iter().find(|one| one.owner == owner);
+        let found = self.all().await?.into_iter().find(|one| one.owner == owner);
         found.ok_or_else(|| Error::refused(owner, "not attached"))
     }
 

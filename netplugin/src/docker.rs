@@ -1,6 +1,7 @@
 //! HTTP server of the network plugin for Docker.
 
 mod driver;
+mod leftovers;
 mod names;
 
 use std::{
@@ -47,6 +48,7 @@ pub async fn serve(connection: &Connection, paths: &Paths) -> Result<(), Error> 
     let failed = |source| Error::Io { what: paths.socket.display().to_string(), source };
     let listener = listen(&paths.socket).await.map_err(failed)?;
     let driver = Arc::new(Driver::new(connection, paths));
+    tokio::spawn(leftovers::collect(connection.clone()));
     loop {
         let (stream, _) = listener.accept().await.map_err(failed)?;
         // The plugin acts with the rights of root.

@@ -24,6 +24,7 @@ pub use weft_os::{disk, file, task};
 pub mod allocator;
 pub mod compatibility;
 pub mod convert;
+pub mod docker_owner;
 pub mod msgpack;
 mod rpc;
 pub mod session;

@@ -3,9 +3,11 @@
 //! An attachment is saved here ([`store`]) before the managers are asked for it. It
 //! returns with the assignments like any other and is served by one [`driver`]; [`manager`] handles
 //! the calls. After a crash at any step, both sides are reconciled: an attachment that is saved but
-//! not assigned is dropped, and one that is assigned but not saved is released.
+//! was never assigned is dropped, and one that is assigned but not saved is released. One that the
+//! managers have lost is requested again ([`claims`]).
 
 mod backend;
+mod claims;
 mod driver;
 mod gateway;
 pub(crate) mod guest;

@@ -8,9 +8,10 @@ use serde_json::Value;
 use weft_client::{Connection, Error};
 use weft_docker_types::json::{address, of_family};
 use weft_docker_types::objects;
+use weft_proto::docker_owner::DockerOwner;
 use weft_proto::v1::{AttachRequest, Attachment, AttachmentDevice};
 
-use super::{Paths, names};
+use super::{Paths, leftovers, names};
 use crate::{daemon::Daemon, no_ports};
 
 /// Pool of Docker's address manager `null`.
@@ -32,6 +33,9 @@ pub struct Call {
     options: Value,
     #[serde(rename = "IPv4Data")]
     pools: Value,
+    /// The path of the container's network namespace.
+    #[serde(rename = "SandboxKey")]
+    sandbox: String,
 }
 
 /// The options of a network or an endpoint. Users choose some of them, with values of any type.
@@ -81,8 +85,15 @@ impl Call {
         Options::deserialize(&self.options).unwrap_or_default()
     }
 
+    /// Until `Join` names the container, an endpoint counts as one of its own.
     fn owner(&self) -> String {
-        format!("docker/{}", self.endpoint)
+        let named = self.sandbox.rsplit('/').next().filter(|name| !name.is_empty());
+        let sandbox = Some(named.unwrap_or(&self.endpoint));
+        DockerOwner { endpoint: &self.endpoint, sandbox }.to_string()
+    }
+
+    fn is_of_endpoint(&self, owner: &str) -> bool {
+        DockerOwner::parse(owner).is_some_and(|owner| owner.endpoint == self.endpoint)
     }
 }
 
@@ -176,7 +187,7 @@ impl Driver {
     }
 
     async fn delete_endpoint(&self, call: &Call) -> Result<(), Error> {
-        self.daemon().await?.detach(|owner| owner == call.owner()).await
+        self.daemon().await?.detach(|owner| call.is_of_endpoint(owner)).await
     }
 
     /// Creates or replaces the attachment of an endpoint.
@@ -192,25 +203,30 @@ impl Driver {
         self.delete_endpoint(call).await?;
         let request =
             AttachRequest { network, name, addresses, owner, device, ..AttachRequest::default() };
-        self.daemon().await?.attach(request).await
+        let daemon = self.daemon().await?;
+        leftovers::make_way(&daemon, &request).await?;
+        daemon.attach(request).await
     }
 
-    /// Gives an attachment without a name that of its container, which Docker shows only now. The
-    /// addresses stay available in between, because released ones are reused last.
+    /// Replaces an attachment by one that belongs to its container, and has that name unless it has its
+    /// own. Docker shows both only now. The addresses stay available in between, because released ones
+    /// are reused last.
     async fn join(&self, call: &Call) -> Result<Attachment, Error> {
-        let attachment = self.daemon().await?.find(&call.owner()).await?;
-        if attachment.name != weft_docker_types::json::Trunc::Yes.id(&attachment.id) {
+        let mut all = self.daemon().await?.all().await?.into_iter();
+        let attachment = all.find(|attachment| call.is_of_endpoint(&attachment.owner));
+        let attachment = attachment.ok_or_else(|| Error::refused(call.owner(), "not attached"))?;
+        let mut name = attachment.name.clone();
+        if name == weft_docker_types::json::Trunc::Yes.id(&attachment.id) {
+            match names::of_endpoint(&self.docker_socket, &call.network, &call.endpoint).await {
+                Ok(found) => name = found,
+                Err(error) => {
+                    eprintln!("warning: no container name for attachment {name}: {error}");
+                    return Ok(attachment);
+                }
+            }
+        } else if attachment.owner == call.owner() {
             return Ok(attachment);
         }
-        let name = match names::of_endpoint(&self.docker_socket, &call.network, &call.endpoint)
-            .await
-        {
-            Ok(name) => name,
-            Err(error) => {
-                eprintln!("warning: no container name for attachment {}: {error}", attachment.name);
-                return Ok(attachment);
-            }
-        };
         let addresses = attachment.network.unwrap_or_default().addresses;
         let addresses = addresses.iter().map(|net| address(net).to_owned()).collect();
         self.attach(call, name, addresses).await

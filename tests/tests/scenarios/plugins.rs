@@ -164,7 +164,24 @@ fn docker_connects_containers_by_the_network_driver() {
         .eventually("the container answers", 20, |task| task.tcp("app", 80));
     docker("restart -t 0 app").ok();
     prints("1 packets received", || docker("exec app ping -c 1 -W 1 web"));
+
+    // Docker does not repeat the removal of an endpoint that has failed.
+    host.stop();
+    docker("stop -t 0 app").ok();
+    host.start();
+    docker("start app").ok();
+    prints("1 packets received", || docker("exec app ping -c 1 -W 1 web"));
     docker("rm -f app").ok();
+
+    for (network, name) in [("shop", "web"), ("back", "db")] {
+        let named = format!("--network name={network},driver-opt=name=twin --dns 169.254.53.1");
+        docker(&format!("run -d --pull never --name in-{network} {named} lab sleep 1000")).ok();
+        prints("Name:", || {
+            docker(&format!("exec in-{network} nslookup -type=a {name}. 169.254.53.1"))
+        });
+    }
+    assert_ne!(docker("exec in-shop nslookup -type=a db.").code, 0);
+    docker("rm -f in-shop in-back").ok();
     let refused = docker("run --rm --pull never -p 80:80 --network shop lab true");
     assert!(refused.stderr.contains("unsupported: published ports"), "{refused}");
     docker("network rm shop back").ok();

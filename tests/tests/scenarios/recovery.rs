@@ -12,6 +12,8 @@ use tonic_health::pb::{
 };
 use weft_tests::{Host, Lab, eventually};
 
+use crate::{attach::ExternalNetns, secrets::shell};
+
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Returns the host names of all managers according to `host`.
@@ -203,6 +205,46 @@ fn backup_is_restored_on_another_machine() {
     let after: Vec<String> =
         lab.host(2).containers("web").iter().map(|task| task.id().to_owned()).collect();
     assert!(before.iter().all(|task| after.contains(task)), "{before:?} {after:?}");
+}
+
+#[test]
+fn containers_and_namespaces_that_are_newer_than_a_backup_keep_their_addresses() {
+    let lab = Lab::cluster_with_real_timers("newer-members", 1, 1);
+    let (manager, worker) = (lab.host(1), lab.host(2));
+    let run = |name: &str| {
+        let options = format!("--name {name} --network shop --stop-signal KILL");
+        shell(&lab, 2, &format!("weft run -d {options} $IMAGE peer serve 80")).ok();
+    };
+    manager.cli("network create -d overlay --attachable --subnet 10.20.0.0/24 shop").ok();
+    lab.serve("web", &["--network", "shop", "--constraint", "node.role==worker"]);
+    run("replaced");
+    let file = lab.dir().join("cluster.backup").display().to_string();
+    manager.weft(&["cluster", "backup", &file]).ok();
+    worker.cli("rm -f replaced").ok();
+    run("replaced");
+    run("new");
+    let external = ExternalNetns::new(worker, "one");
+    external.attach("shop", "outer", &["--alias", "further"]).ok();
+    let addresses = || {
+        let lookup = |name| worker.cli(&format!("exec new nslookup -type=a {name}.")).text();
+        ["replaced", "new", "further"].map(lookup).into_iter().collect::<Result<Vec<_>, _>>()
+    };
+    let before = eventually("the names resolve", PATIENCE, addresses);
+
+    manager.kill9();
+    restore_in_place(manager, &file);
+    eventually("the managers know all members", PATIENCE, || {
+        let members = "network inspect -f {{range.Containers}}{{.Name}},{{end}} shop";
+        ["replaced,", "new,", "outer,"]
+            .iter()
+            .try_for_each(|it| manager.cli(members).has(it).map(drop))
+    });
+    assert_eq!(eventually("the names resolve again", PATIENCE, addresses), before);
+    for name in ["replaced", "new", "web"] {
+        external.pings(name);
+    }
+    worker.cli("rm -f new").ok();
+    run("new");
 }
 
 #[test]

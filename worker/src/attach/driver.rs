@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use tokio::{sync::watch, task::JoinSet, time::timeout};
+use tokio::{task::JoinSet, time::timeout};
 use weft_model::{AttachmentId, object::Holder};
 use weft_proto::vital;
 
@@ -14,7 +14,7 @@ use crate::network::{desired::AssignmentIndex, reconciler::ReconcileStatus};
 /// Interval at which namespaces are checked and failed steps repeated.
 const TICK: Duration = Duration::from_secs(1);
 /// Timeout for one request to the managers, so that other work is not delayed.
-const REQUEST_DEADLINE: Duration = Duration::from_secs(5);
+pub(super) const REQUEST_DEADLINE: Duration = Duration::from_secs(5);
 
 impl AttachmentManager {
     /// Runs a driver for each saved attachment.
@@ -34,7 +34,10 @@ impl AttachmentManager {
                     id
                 }));
             }
-            let has_any = self.release_unknown(&mut assigned).await;
+            let current = assigned.borrow_and_update().clone();
+            let is_any_assigned = self.release_unknown(&current).await;
+            let has_any = self.renew_claims(&current).await || is_any_assigned;
+            drop(current);
             tokio::select! {
                 Ok(()) = store.changed() => {}
                 Ok(()) = assigned.changed() => {}
@@ -49,12 +52,11 @@ impl AttachmentManager {
 
     /// Releases attachments that are assigned but unknown to this node: they were removed, or their
     /// caller disconnected before they were created. Returns whether any attachment is assigned.
-    async fn release_unknown(&self, assigned: &mut watch::Receiver<Assigned>) -> bool {
-        let (source, assignments) = assigned.borrow_and_update().clone();
-        if source != Source::Managers {
+    async fn release_unknown(&self, (source, assignments): &Assigned) -> bool {
+        if *source != Source::Managers {
             return false;
         }
-        let indexed = AssignmentIndex::new(&assignments);
+        let indexed = AssignmentIndex::new(assignments);
         // Read after the assignments, since every attachment but a device is saved before it is assigned.
         let is_unknown = |id: &&AttachmentId| {
             indexed.externals[*id].wanted_device().is_none() && !self.is_wanted(**id)
@@ -130,7 +132,8 @@ impl AttachmentManager {
             let external = indexed.externals.get(&id);
             let external = external.filter(|it| it.device.as_ref().is_none_or(|it| !it.removed));
             let ready = external.map(|external| external.ready);
-            let unknown = source == Source::Managers && ready.is_none();
+            let is_lost = source == Source::Managers && ready.is_none();
+            let unknown = is_lost && (indexed.node.is_none() || !self.is_claimed(id));
             // A router that is missing is created again.
             let there =
                 intent.device.is_some() || self.backend.is_there(&intent.netns, &intent.identity);
@@ -142,13 +145,15 @@ impl AttachmentManager {
             // DNS names must be published first: a query that has waited for this daemon must not
             // be answered from an empty set.
             let published = status.borrow_and_update().seen >= assignments.revision;
-            if !served && published && (ready == Some(true) || !self.is_shrinking(&intent)) {
+            let may_open = !served && published && !is_lost;
+            if may_open && (ready == Some(true) || !self.is_shrinking(&intent)) {
                 served = self.report(&intent, self.open_sandbox(&intent, &indexed).await);
                 if intent.sandbox.is_some() {
                     self.reconciled(|_| true).await;
                 }
             }
             let mut works = served
+                && !is_lost
                 && is_applied(&status.borrow_and_update(), intent.holder(), assignments.revision);
             if works && intent.device.is_some() {
                 works = self.serve_guest(&intent, &mut connection, &indexed).await;
@@ -200,7 +205,7 @@ impl AttachmentManager {
         result.is_ok()
     }
 
-    async fn confirm_ready(&self, id: AttachmentId) {
+    pub(super) async fn confirm_ready(&self, id: AttachmentId) {
         match timeout(REQUEST_DEADLINE, self.backend.ask(&LeaderRequest::Ready(id))).await {
             Ok(Ok(())) => {}
             Ok(Err(status)) => {

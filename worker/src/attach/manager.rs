@@ -8,6 +8,7 @@ use std::{
 
 use rand::RngExt as _;
 use tokio::{sync::watch, time::timeout};
+use tonic::Code;
 use weft_identity::LiveIdentity;
 use weft_model::{AttachmentId, assignments::Segment};
 use weft_overlay::kernel::router::UPLINK;
@@ -18,13 +19,16 @@ use super::{
     AttachError, AttachmentBackend, AttachmentRequest, AttachmentStore, DeviceKind, Intent,
     Progress,
 };
-use crate::cluster::{Assigned, LeaderRequest};
+use crate::cluster::{Assigned, LeaderRequest, Source};
 use crate::host::netns::{Identity, RouteOwner};
+use crate::local::LocalEngine;
 use crate::mutex::lock;
 use crate::{containers::context::Context, network::desired::AssignmentIndex};
 
 /// How long the managers and the kernel may take until an attachment is ready.
 const READY_DEADLINE: Duration = Duration::from_secs(20);
+/// How long an attach call waits for the name or address of an attachment that has ended.
+const RELEASE_DEADLINE: Duration = Duration::from_secs(10);
 /// How long a detach call waits. The removal continues in the background.
 const GONE_DEADLINE: Duration = Duration::from_secs(20);
 
@@ -38,8 +42,9 @@ pub struct AttachmentManager {
     pub(super) served: super::served::ServedDevices,
     /// Attachments with a pending call, which decides alone what becomes of them.
     calls: Mutex<BTreeSet<AttachmentId>>,
-    /// Whether the local engine, which also requests attachments, holds one.
-    is_local: Box<dyn Fn(AttachmentId) -> bool + Send + Sync>,
+    pub(super) claims: Mutex<super::claims::Claims>,
+    /// The local engine also requests attachments.
+    pub(super) local: Option<Arc<LocalEngine>>,
 }
 
 struct Call<'a> {
@@ -69,19 +74,19 @@ impl AttachmentManager {
         store: AttachmentStore,
         backend: Arc<dyn AttachmentBackend>,
         context: &Arc<Context>,
-        is_local: impl Fn(AttachmentId) -> bool + Send + Sync + 'static,
+        local: Option<Arc<LocalEngine>>,
     ) -> Arc<Self> {
         if let Some(routers) = backend.routers() {
             store.place_routers(|id| routers.path(id));
         }
-        let (context, is_local) = (Arc::clone(context), Box::new(is_local));
-        let (opening, errors, served, calls) = Default::default();
-        Arc::new(Self { store, backend, context, opening, errors, served, calls, is_local })
+        let context = Arc::clone(context);
+        let (opening, errors, served, calls, claims) = Default::default();
+        Arc::new(Self { store, backend, context, opening, errors, served, calls, claims, local })
     }
 
     /// Whether an attachment belongs to this node.
     pub(super) fn is_wanted(&self, id: AttachmentId) -> bool {
-        self.store.get(id).is_some() || (self.is_local)(id)
+        self.store.get(id).is_some() || self.local.as_ref().is_some_and(|local| local.holds(id))
     }
 
     /// Sets the certificate for the managers; `None` outside of a cluster.
@@ -137,7 +142,13 @@ impl AttachmentManager {
                     addresses,
                     hostname: String::new(),
                 };
-                let answer = self.backend.ask(&LeaderRequest::Attach(ask)).await;
+                let ask = LeaderRequest::Attach(ask);
+                let mut answer = self.backend.ask(&ask).await;
+                if answer.as_ref().is_err_and(|status| status.code() == Code::AlreadyExists) {
+                    // After a reboot, the name or address may be that of the member's former self.
+                    let _ = timeout(RELEASE_DEADLINE, self.dead_ones_released()).await;
+                    answer = self.backend.ask(&ask).await;
+                }
                 // If only the answer was lost, a retry may have reported success already.
                 if self.store.get(intent.id).is_none_or(|it| it.phase != Progress::Attached) {
                     answer.map_err(AttachError::Managers)?;
@@ -155,6 +166,29 @@ impl AttachmentManager {
                 Err(error)
             }
         }
+    }
+
+    /// Waits until the managers have released the attachments of this node that have ended by now.
+    async fn dead_ones_released(&self) {
+        let mut assigned = self.context.assigned.clone();
+        let current = assigned.wait_for(|(source, _)| *source == Source::Managers).await;
+        let Ok(assignments) = current.map(|current| Arc::clone(&current.1)) else { return };
+        let is_dead = |id: &AttachmentId| match self.store.get(*id) {
+            Some(intent) if intent.phase == Progress::Leaving => true,
+            Some(intent) => {
+                intent.device.is_none() && !self.backend.is_there(&intent.netns, &intent.identity)
+            }
+            None => !self.is_wanted(*id),
+        };
+        let externals = AssignmentIndex::new(&assignments).externals;
+        let members = externals.iter().filter(|(_, external)| external.wanted_device().is_none());
+        let dead = Vec::from_iter(members.map(|(id, _)| *id).filter(is_dead));
+        let are_gone = |now: &Assigned| {
+            let indexed = AssignmentIndex::new(&now.1);
+            dead.iter().all(|id| !indexed.externals.contains_key(id))
+        };
+        // `self` keeps the sender alive.
+        let _ = assigned.wait_for(are_gone).await;
     }
 
     /// Saves the request. Returns whether this is the first call for it.

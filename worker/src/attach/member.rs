@@ -3,6 +3,7 @@
 use std::net::Ipv4Addr;
 
 use weft_model::{AttachmentId, object::Holder};
+use weft_proto::docker_owner::DockerOwner;
 
 use super::{AttachError, DeviceKind, Intent, Progress, store::Intents};
 use crate::{
@@ -49,8 +50,21 @@ impl Intent {
                 None => self.identity == other.identity,
                 Some(DeviceKind::Host) => true,
                 Some(DeviceKind::Tunnel) => self.id == other.id,
-                Some(_) => self.name.eq_ignore_ascii_case(&other.name),
+                Some(_) => {
+                    let sandboxes = self.docker_sandbox().zip(other.docker_sandbox());
+                    self.name.eq_ignore_ascii_case(&other.name)
+                        && sandboxes.is_none_or(|(own, theirs)| own == theirs)
+                }
             }
+    }
+
+    /// Returns the owner, if this is an endpoint of a container of Docker.
+    pub(super) fn docker_owner(&self) -> Option<DockerOwner<'_>> {
+        DockerOwner::parse(&self.owner).filter(|_| self.kind() == Some(DeviceKind::Veth))
+    }
+
+    fn docker_sandbox(&self) -> Option<&str> {
+        self.docker_owner()?.sandbox
     }
 
     /// Returns the member's assigned attachments in their order.

@@ -107,10 +107,16 @@ impl AttachmentStore {
     }
 
     /// Places the routers that are missing at `path`: after a reboot, the run directory may differ.
+    /// Those of Docker's containers are given up, because each start of one has new endpoints.
     pub(super) fn place_routers(&self, path: impl Fn(AttachmentId) -> PathBuf) {
         self.intents.send_modify(|all| {
             let lost = all.values_mut().filter(|it| it.device.is_some() && !it.netns.exists());
-            lost.for_each(|it| it.netns = path(it.id));
+            for intent in lost {
+                intent.netns = path(intent.id);
+                if intent.docker_owner().is_some() {
+                    intent.phase = Progress::Leaving;
+                }
+            }
         });
     }
 

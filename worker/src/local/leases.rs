@@ -10,11 +10,14 @@ use std::{
     time::Duration,
 };
 
-use weft_model::{AttachmentId, Container, Network, NetworkId, Rejected, object::Endpoint};
+use weft_model::{
+    AttachmentId, Container, Network, NetworkId, Rejected,
+    object::{Endpoint, Wanted},
+};
 use weft_proto::v1::{AttachForeignRequest, EndpointSpec};
 
 use super::named::{ambiguous, is_exact_match, prefers_local};
-use super::{LocalEngine, error::CallError};
+use super::{LocalEngine, error::CallError, live::Activity};
 use crate::mutex::lock;
 use crate::{cluster::LeaderRequest, network::desired::AssignmentIndex};
 
@@ -44,6 +47,17 @@ impl LocalEngine {
         let is_leased = lock(&self.leases).contains(&id);
         is_leased
             || self.state().containers().any(|it| it.endpoints.iter().any(|e| e.attachment == id))
+    }
+
+    /// Whether an attachment belongs to a container that is not being removed.
+    pub(crate) fn keeps(&self, id: AttachmentId) -> bool {
+        let state = self.state();
+        let owner = state.containers().find(|it| on_cluster(it).any(|own| own.attachment == id));
+        owner.is_some_and(|container| {
+            let handle = self.table.handle(container.id);
+            let is_removing = matches!(handle.live.borrow().phase, Activity::Removing);
+            container.wanted != Wanted::Removed && !is_removing
+        })
     }
 
     /// Requests addresses for those of `wanted` that are cluster networks, and replaces their names

@@ -224,9 +224,7 @@ impl Worker {
             assigned: told.clone(),
         });
         let local = own.map(|own| own.into_local(Arc::clone(&context), Arc::clone(&backend)));
-        let holder = local.clone();
-        let is_local = move |id| holder.as_ref().is_some_and(|local| local.holds(id));
-        let attachments = AttachmentManager::new(store, backend, &context, is_local);
+        let attachments = AttachmentManager::new(store, backend, &context, local.clone());
         let mut running = JoinSet::new();
         let host = Arc::clone(&context.host);
         running.spawn(vital::endless("resolvers", async move { host.follow().await }));
