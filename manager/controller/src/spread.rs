@@ -33,8 +33,15 @@ impl Spread {
     /// Returns the tasks in each group of the node, from the largest group to the node itself. A
     /// level counts within the one above it: rack 1 of two zones is two racks.
     pub(crate) fn crowding(&self, node: &Node) -> Vec<usize> {
-        let groups = self.groups_of(node).into_iter().map(|group| self.groups.get(&group));
-        groups.chain([self.nodes.get(&node.id)]).map(|count| count.copied().unwrap_or(0)).collect()
+        let mut counts = self.crowding_of_groups(node);
+        counts.push(self.nodes.get(&node.id).copied().unwrap_or(0));
+        counts
+    }
+
+    /// Like [`Self::crowding`], without the node itself.
+    pub(crate) fn crowding_of_groups(&self, node: &Node) -> Vec<usize> {
+        let count = |group: Group| self.groups.get(&group).copied().unwrap_or(0);
+        self.groups_of(node).into_iter().map(count).collect()
     }
 
     fn change(&mut self, node: &Node, change: fn(usize) -> usize) {

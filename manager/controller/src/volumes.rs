@@ -240,7 +240,11 @@ pub fn unbound_data(state: &State, node: &Node) -> Vec<String> {
     filled.map(|(name, _)| name.clone()).collect()
 }
 
-/// Returns the name of a node, or its ID if it has been removed.
+/// Returns the name of a node, or its ID if it has been removed or shares its name.
 pub fn node_name(state: &State, id: NodeId) -> String {
-    state.node(id).map_or_else(|| id.short(), |node| node.description.hostname.clone())
+    let name = state.node(id).map(|node| &node.description.hostname);
+    let is_unique = |name: &&String| {
+        state.nodes().all(|other| other.id == id || other.description.hostname != **name)
+    };
+    name.filter(is_unique).map_or_else(|| id.short(), String::clone)
 }

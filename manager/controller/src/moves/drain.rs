@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use weft_model::{
-    Command, Node, NodeId, State, Time, id::MoveId, object::VolumeMove, spec::Availability,
+    Command, Node, NodeId, Service, State, Time, id::MoveId, object::VolumeMove, spec::Availability,
 };
 
 use super::{
@@ -11,7 +11,7 @@ use super::{
     group::Group,
     target::{check_source, try_out},
 };
-use crate::{draft::Draft, ids::IdSource, volumes::node_name};
+use crate::{draft::Draft, ids::IdSource, spread::Spread, volumes::node_name};
 
 /// Wait after a failure. It doubles with each further one, up to about an hour.
 const RETRY: Duration = Duration::from_secs(30);
@@ -80,7 +80,8 @@ fn retry_at(failed: &VolumeMove, all: &[&Arc<VolumeMove>]) -> Option<Time> {
 }
 
 /// Returns a target, and the state after the move. In this order, it prefers a node to which few
-/// moves have failed, one with few tasks of the same services, and one with few tasks.
+/// moves have failed, one that the placement preferences favour, one with few tasks of the same
+/// services, and one with few tasks.
 fn choose(
     state: &State,
     group: &Group,
@@ -105,7 +106,10 @@ fn choose(
         return Err(delayed(failed));
     }
     let mut nodes: Vec<&Arc<Node>> = state.nodes().filter(|node| node.id != group.node).collect();
+    let own = group.services().into_iter().filter_map(|id| state.service(id));
+    let spreads = Vec::from_iter(own.map(|service| spread_without(state, service, group.node)));
     nodes.sort_by_cached_key(|node| {
+        let zones = Vec::from_iter(spreads.iter().map(|spread| spread.crowding_of_groups(node)));
         let tasks = || state.tasks_on(node.id).filter(|task| task.is_live());
         let arriving = || {
             state.moves().filter(|found| found.spec.target == node.id && found.stage.is_undecided())
@@ -113,7 +117,7 @@ fn choose(
         let failed = failures.iter().filter(|it| it.spec.target == node.id).count();
         let siblings = tasks().filter(|task| services.contains(&task.service)).count()
             + arriving().filter(|found| !found.spec.services.is_disjoint(&services)).count();
-        (failed, siblings, tasks().count() + arriving().count(), node.number)
+        (failed, zones, siblings, tasks().count() + arriving().count(), node.number)
     });
     let mut obstacles = Vec::from_iter(recent.iter().map(|failed| delayed(failed)));
     for node in nodes.iter().filter(|node| recent.iter().all(|it| it.spec.target != node.id)) {
@@ -128,4 +132,20 @@ fn choose(
         Some(first) => Obstacle::new(reasons.join("; "), &first.hint),
         None => Obstacle::new("there is no other node", "add one: weft cluster join-token worker"),
     })
+}
+
+/// Returns the spread of a service once its moves have ended, without its tasks on `source`.
+fn spread_without(state: &State, service: &Service, source: NodeId) -> Spread {
+    let parts = BTreeSet::from_iter(state.with_fellows(service).map(|part| part.id));
+    let moves = Vec::from_iter(
+        state.moves().filter(|it| it.stage.is_undecided() && !it.spec.services.is_disjoint(&parts)),
+    );
+    let stays = |node: &NodeId| *node != source && moves.iter().all(|it| it.spec.source != *node);
+    let live = parts.iter().flat_map(|id| state.tasks_of(*id)).filter(|task| task.is_live());
+    let staying = live.filter_map(|task| task.node).filter(stays);
+    let mut spread = Spread::new(service);
+    for node in staying.chain(moves.iter().map(|it| it.spec.target)) {
+        state.node(node).inspect(|node| spread.add(node));
+    }
+    spread
 }

@@ -146,6 +146,20 @@ fn drain_tries_each_node_then_waits_and_ends_with_the_availability() {
 }
 
 #[test]
+fn drain_keeps_to_the_placement_preferences() {
+    let mut world = World::running(4, 2, |spec| {
+        mounting(&["data{{.Task.Slot}}"])(spec);
+        spec.placement.spread = vec!["zone".to_owned()];
+    });
+    assert_eq!(world.outline(), "1:new@n1 2:new@n2");
+    for (number, zone) in [(1, "a"), (2, "b"), (3, "b"), (4, "a")] {
+        world.change_node(number, |spec| _ = spec.labels.insert("zone".into(), zone.into()));
+    }
+    set(&mut world, 1, Availability::Drain);
+    assert_eq!(world.state.move_of("data1").unwrap().spec.target, node_id(4));
+}
+
+#[test]
 fn task_restarts_on_a_drained_node_that_its_volume_cannot_leave() {
     let mut world = World::running(1, 1, mounting(&["data"]));
     assert!(set(&mut world, 1, Availability::Drain).is_none());
