@@ -1,4 +1,4 @@
-//! Keeps two copies of the images of services that are in no registry, as nodes come and go.
+//! Keeps two copies of the images of services that are in no registry, as they and the nodes change.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -30,7 +30,7 @@ const FAILURES: usize = 3;
 
 pub(super) async fn run(core: Arc<Core>) {
     let mut changes = core.store.watch();
-    let mut handled = BTreeSet::new();
+    let mut handled = Default::default();
     loop {
         changes.mark_unchanged();
         let state = core.store.view();
@@ -39,12 +39,14 @@ pub(super) async fn run(core: Arc<Core>) {
         // A node that is away for a moment may have the second copy.
         let is_settled =
             state.nodes().all(|node| node.in_touch() || node.is_stopped() || !stays(node));
-        if staying != handled && is_settled {
+        let images = BTreeSet::from_iter(unregistered(&state).into_iter().map(str::to_owned));
+        let present = (staying, images);
+        if present != handled && is_settled {
             if !replicate(&core, &state).await {
                 sleep(RETRY).await;
                 continue;
             }
-            handled = staying;
+            handled = present;
         }
         sleep(INTERVAL).await;
         if changes.changed().await.is_err() {

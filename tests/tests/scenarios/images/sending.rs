@@ -197,6 +197,11 @@ fn image_without_a_registry_outlives_the_nodes_that_had_it() {
     for holder in [1, 2] {
         shows(lab.host(holder), &["images", "-aq", "--no-trunc"], &id);
     }
+    let later = load(&lab, lab.host(2), "later:1", 1);
+    lab.host(1).cli("service create -d --name later --replicas 0 later:1 sleep 1000").ok();
+    eventually("a new image gets its second copy", TIMEOUT, || {
+        lab.host(1).cli("images -aq --no-trunc").has(&later)
+    });
     lab.host(3).kill9();
     lab.host(1).cli("service scale app=1").ok();
 }
