@@ -216,8 +216,9 @@ impl ClusterService for ClusterApi {
         request: Request<UpdateClusterRequest>,
     ) -> Answer<UpdateClusterResponse> {
         let node = self.node()?;
-        let answer = api::cluster::update(&self.manager()?, request.into_inner()).await?;
-        follow_autolock(&node).await?;
+        let manager = self.manager()?;
+        let answer = api::cluster::update(&manager, request.into_inner()).await?;
+        manager.warn(follow_autolock(&node).await);
         Ok(Response::new(answer))
     }
 
@@ -230,8 +231,9 @@ impl ClusterService for ClusterApi {
 
     async fn unlock_key(&self, request: Request<UnlockKeyRequest>) -> Answer<UnlockKeyResponse> {
         let node = self.node()?;
-        let answer = api::cluster::unlock_key(&self.manager()?, request.into_inner()).await?;
-        follow_autolock(&node).await?;
+        let manager = self.manager()?;
+        let answer = api::cluster::unlock_key(&manager, request.into_inner()).await?;
+        manager.warn(follow_autolock(&node).await);
         Ok(Response::new(answer))
     }
 
@@ -268,14 +270,17 @@ impl ClusterService for ClusterApi {
 }
 
 /// Encrypts this manager's files with the cluster's current key before responding. The other
-/// managers do so in the background.
-async fn follow_autolock(node: &Arc<Node>) -> Result<(), Status> {
-    let joined = node.joined().ok_or_else(not_a_member)?;
+/// managers do so in the background. A failure is only a warning, because the cluster has the key
+/// by now, and the caller must get it.
+async fn follow_autolock(node: &Arc<Node>) -> Option<String> {
+    let joined = node.joined()?;
     let node = Arc::clone(node);
-    let applied =
-        run_to_completion(async move { Ok(autolock::apply(&node, &joined).await) }).await?;
-    applied
-        .map_err(|error| failed("failed to encrypt this manager's files with the new key", &error))
+    let applied = run_to_completion(async move {
+        let what = "failed to encrypt the leader's files with the new key";
+        autolock::apply(&node, &joined).await.map_err(|error| failed(what, &error))
+    });
+    let status = applied.await.err()?;
+    Some(format!("{}; it tries again, so keep both the former key and this one", status.message()))
 }
 
 async fn info(node: &Node) -> Result<InfoResponse, Status> {

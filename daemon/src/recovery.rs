@@ -266,7 +266,13 @@ fn regained_access(state: &State) -> Vec<String> {
     let of_credentials = holders.into_iter().map(|(kind, names)| {
         warning(kind, &format!(" {}: weft cluster credentials", Vec::from_iter(names).join(", ")))
     });
+    let locked = state.cluster().and_then(|cluster| cluster.spec.autolock).map(|_| {
+        "the unlock key is that of the backup, also if it was replaced since: \
+         weft cluster unlock-key --rotate"
+            .to_owned()
+    });
     of_credentials
+        .chain(locked)
         .chain(restored_restrictions(state))
         .chain((state.nodes().count() > 1).then(|| warning("node", ": weft node ls")))
         .collect()

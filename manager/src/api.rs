@@ -6,6 +6,7 @@
 
 mod alerts;
 pub mod audit;
+mod autolock;
 mod bindings;
 mod by_hand;
 pub mod callbacks;

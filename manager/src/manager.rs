@@ -231,7 +231,7 @@ impl Manager {
     }
 
     /// Adds warnings about access to the answer of this call, after its decision.
-    pub(crate) fn warn(&self, texts: impl IntoIterator<Item = String>) {
+    pub fn warn(&self, texts: impl IntoIterator<Item = String>) {
         let Some(actor) = &self.actor else { return };
         for text in texts {
             let mut change = actor.access.load_full().unwrap_or_default();

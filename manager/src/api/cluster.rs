@@ -29,7 +29,7 @@ use weft_proto::{
     },
 };
 
-use super::{networks::cluster, root};
+use super::{autolock, networks::cluster, root};
 use crate::{
     backup::Backup,
     ca::{Authority, IssueError, Subject, join_token, new_secret},
@@ -68,10 +68,16 @@ pub async fn update(
         if let Some(on) = request.autolock {
             spec.autolock = on.then(|| present.autolock.unwrap_or_else(seal::draw));
         }
+        if spec.autolock != present.autolock {
+            autolock::check_room(manager)?;
+        }
         let expect = (request.version != 0).then_some(request.version);
         Ok(Command::UpdateCluster { expect, spec })
     };
     let (_, state) = manager.decide(named(&request)?, choice).await?;
+    if request.autolock == Some(true) {
+        autolock::await_managers(manager, &state).await;
+    }
     manager.warn(weft_proto::convert::route::widened(
         request.trusted_proxies.iter().chain(&request.proxy_protocol),
     ));
@@ -93,10 +99,14 @@ pub async fn unlock_key(
         let choice = |state: &State, _: &mut dyn IdSource| {
             let cluster = cluster(state)?;
             cluster.spec.autolock.ok_or_else(no_unlock_key)?;
+            autolock::check_room(manager)?;
             let spec = ClusterSpec { autolock: Some(seal::draw()), ..cluster.spec.clone() };
             Ok(Command::UpdateCluster { expect: Some(cluster.meta.version), spec })
         };
         (_, state) = manager.decide(named(&request)?, choice).await?;
+        autolock::await_managers(manager, &state).await;
+    } else {
+        autolock::warn_of_managers(manager, &state);
     }
     let key = cluster(&state)?.spec.autolock.ok_or_else(no_unlock_key)?;
     Ok(UnlockKeyResponse { key: seal::key_text(&key) })

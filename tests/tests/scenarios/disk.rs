@@ -47,6 +47,45 @@ fn create(host: &Host, name: &str) -> Output {
 }
 
 #[test]
+fn full_disk_hides_no_unlock_key_and_no_manager_that_lacks_it() {
+    let lab = Lab::new("disk-key", 3);
+    start_on(&lab, TMPFS);
+    let first = lab.host(1);
+    eventually("three managers vote", PATIENCE, || {
+        first.weft(&["info", "--format", "{{len .Raft.Voters}}"]).is("3")
+    });
+    first.cli("cluster update --autolock=true").ok();
+    let key = || first.cli("cluster unlock-key -q");
+    let leader = lab.leader(1).expect("a leader");
+    let follower = lab.host(leader % 3 + 1);
+    fill(follower);
+    let warning = format!("manager {} may not have", follower.name());
+    eventually("the manager is named", PATIENCE, || {
+        let rotated = first.cli("cluster unlock-key --rotate -q");
+        if rotated.stderr.contains(&warning) { Ok(()) } else { Err(rotated.to_string()) }
+    });
+    delete_filler(follower);
+    let mut shown = eventually("the manager has caught up", PATIENCE, || {
+        let read = key();
+        if read.stderr.is_empty() { read.text() } else { Err(read.to_string()) }
+    });
+
+    let others = lab.hosts().filter(|host| host.name() != format!("n{leader}"));
+    for host in others {
+        lab.host(leader).weft(&["node", "demote", &host.name()]).ok();
+    }
+    let only = lab.host(leader);
+    fill(only);
+    eventually("a rotation is refused", PATIENCE, || {
+        let rotated = only.cli("cluster unlock-key --rotate -q");
+        let Ok(new) = rotated.text() else { return Ok(()) };
+        shown = new;
+        Err(rotated.to_string())
+    });
+    assert_eq!(only.cli("cluster unlock-key -q").stdout.trim(), shown.trim());
+}
+
+#[test]
 #[ignore = "soak: fills disks"]
 fn managers_with_full_disks_reject_writes_and_recover() {
     let lab = Lab::new("disk", 3);
