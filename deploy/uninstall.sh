@@ -10,6 +10,27 @@ program=$prefix/bin/weft settings=$root/etc/weft
 is_live() { [ -z "$root" ] && [ "$(id -u)" = 0 ]; }
 has_systemd() { is_live && [ -d /run/systemd/system ]; }
 
+remove_program() {
+  rm -rf "$root$prefix/bin/.weft-install"
+  rm -f "$root$program" "$root$prefix"/share/man/man1/weft{,-*}.1 \
+    "$root$prefix/share/bash-completion/completions/weft" "$root$prefix"/share/zsh/*/_weft \
+    "$root$prefix/share/fish/vendor_completions.d/weft.fish"
+}
+
+# Prints the program of the running daemon, if there is one.
+running_program() {
+  local pid path
+  pid=$(ss -Hxap src @weft.daemon 2>/dev/null | sed -n '1s/.*pid=\([0-9]*\).*/\1/p') || return 0
+  path=$(readlink "/proc/$pid/exe" 2>/dev/null) || return 0
+  echo "${path% (deleted)}"
+}
+
+# The node, its settings and its unit belong to the installation whose daemon runs.
+if is_live && other=$(running_program) && [ -e "$other" ] && ! [ "$other" -ef "$program" ]; then
+  remove_program
+  echo "kept the daemon of $other, with its settings and state"
+  exit
+fi
 if [ -z "$purge" ] && [ -t 0 ] && is_live; then
   read -rp "Also remove all containers, images, volumes, the cluster membership and $settings? [y/N] " answer || true
   case $answer in y | Y | yes) purge=1 ;; esac
@@ -36,8 +57,6 @@ else
     [ ! -e "$kept" ] || echo "kept $kept; to remove it: rm -r $kept"
   done
 fi
-rm -rf "$root$prefix/bin/.weft-install"
-rm -f "$root$program" "$root$prefix"/share/man/man1/weft{,-*}.1 "$root$unit_dir/weft.service" \
-  "$root$prefix/share/bash-completion/completions/weft" "$root$prefix"/share/zsh/*/_weft \
-  "$root$prefix/share/fish/vendor_completions.d/weft.fish"
+remove_program
+rm -f "$root$unit_dir/weft.service"
 ! has_systemd || systemctl daemon-reload

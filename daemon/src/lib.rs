@@ -26,6 +26,7 @@ mod docker_api;
 mod doctor;
 mod events;
 mod firewall;
+mod foreign;
 mod health;
 mod hint;
 mod lifecycle;

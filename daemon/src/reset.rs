@@ -1,6 +1,7 @@
 //! Removes Weft from a host: the daemon, its kernel objects and its files.
 
 use std::{
+    collections::BTreeSet,
     ffi::OsString,
     fs, io,
     os::unix::ffi::OsStringExt as _,
@@ -21,7 +22,7 @@ use weft_worker::{
     reset::{Containers, reset},
 };
 
-use super::{lock, membership::MembershipStore, settings};
+use super::{foreign, lock, membership::MembershipStore, settings};
 use crate::args::DaemonArgs;
 
 /// Unit installed by the package and by `make install`.
@@ -32,7 +33,7 @@ const SYSTEMD: &str = "/run/systemd/system";
 const END_WITHIN: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(20);
 /// Files of the daemon in directories that may contain other files.
-const IN_STATE_DIR: [&str; 34] = [
+pub(crate) const IN_STATE_DIR: [&str; 35] = [
     "assignments",
     "assignments.changes",
     "assignments.changes.new",
@@ -49,6 +50,7 @@ const IN_STATE_DIR: [&str; 34] = [
     "attachments.json.new",
     "attachments.new",
     "containers",
+    foreign::FILE,
     "identity",
     "images",
     "local",
@@ -169,7 +171,8 @@ impl Installed {
         let mut left = Remaining { unit, directories: Vec::new() };
         let mut erase = |directory: &Path, default: &str, names: &[&str]| {
             let all = directory == Path::new(default);
-            let erased = erase(directory, |name| all || names.contains(&name));
+            let foreign = if all { BTreeSet::new() } else { foreign::recorded(directory)? };
+            let erased = erase(directory, &|name| all || names.contains(&name), &foreign);
             let erased =
                 erased.with_context(|| format!("cannot remove {}", directory.display()))?;
             if !erased {
@@ -270,9 +273,13 @@ fn arguments(pid: Pid, parse: ParseArgs) -> Option<DaemonArgs> {
     Some(told)
 }
 
-/// Removes the entries of a directory selected by `ours`, and the directory itself if it is empty.
-/// Returns whether it was empty.
-fn erase(directory: &Path, ours: impl Fn(&str) -> bool) -> io::Result<bool> {
+/// Removes the entries of a directory selected by `ours`, except for `foreign`, and the directory itself
+/// if it is empty. Returns whether it was empty.
+fn erase(
+    directory: &Path,
+    ours: &dyn Fn(&str) -> bool,
+    foreign: &BTreeSet<PathBuf>,
+) -> io::Result<bool> {
     let entries = match fs::read_dir(directory) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(true),
         entries => entries?,
@@ -280,12 +287,17 @@ fn erase(directory: &Path, ours: impl Fn(&str) -> bool) -> io::Result<bool> {
     let mut empty = true;
     for entry in entries {
         let entry = entry?;
-        if !entry.file_name().to_str().is_some_and(&ours) {
+        let path = entry.path();
+        // The paths below a directory follow it in their order.
+        let next_foreign = foreign.range(path.clone()..).next();
+        if !entry.file_name().to_str().is_some_and(ours) || next_foreign == Some(&path) {
             empty = false;
+        } else if next_foreign.is_some_and(|next| next.starts_with(&path)) {
+            empty &= erase(&path, &|_| true, foreign)?;
         } else if entry.file_type()?.is_dir() {
-            fs::remove_dir_all(entry.path())?;
+            fs::remove_dir_all(path)?;
         } else {
-            fs::remove_file(entry.path())?;
+            fs::remove_file(path)?;
         }
     }
     match fs::remove_dir(directory) {
@@ -333,6 +345,7 @@ mod tests {
         fs::write(directory.join("lock"), "").unwrap();
         fs::write(directory.join("notes"), "mine").unwrap();
         let ours = |name: &str| IN_STATE_DIR.contains(&name);
+        let erase = |directory: &Path, ours| erase(directory, &ours, &BTreeSet::new());
         assert!(!erase(&directory, ours).unwrap());
         let left: Vec<_> =
             fs::read_dir(&directory).unwrap().map(|e| e.unwrap().file_name()).collect();

@@ -23,6 +23,28 @@ fn reset_removes_only_the_daemon_that_was_named() {
 }
 
 #[test]
+fn reset_keeps_the_files_that_were_there_before_the_first_start() {
+    let lab = Lab::new("reset-foreign", 1);
+    let host = lab.host(1);
+    let state = host.state_dir().display().to_string();
+    let folders = "containers images local logs volumes";
+    host.sh(&format!(
+        "for it in {folders}; do mkdir -p {state}/$it/mine; touch {state}/$it/mine/file; done"
+    ))
+    .ok();
+    host.start();
+    host.cli("volume create data").ok();
+    host.stop();
+    host.start();
+    host.cli("system reset --force").ok();
+    let left = host.sh(&format!("cd {state}; find * -type f | sort | xargs")).ok();
+    assert_eq!(
+        left,
+        Vec::from_iter(folders.split(' ').map(|it| format!("{it}/mine/file"))).join(" ")
+    );
+}
+
+#[test]
 fn uninstall_asks_before_it_removes_data() {
     let lab = Lab::new("uninstall", 1);
     let (dir, deploy) = (lab.dir().display(), concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy"));
@@ -41,7 +63,12 @@ fn uninstall_asks_before_it_removes_data() {
         installed; echo 'mtu = 1400' >>/etc/weft/weft.toml; answer n
         grep -e --keep-state called; test -e /etc/weft/weft.toml
         installed; echo 'mtu = 1400' >>/etc/weft/weft.toml; answer y
-        grep 'system reset --force$' called; test ! -e /etc/weft"#
+        grep 'system reset --force$' called; test ! -e /etc/weft
+        rm called; installed
+        python3 -c 'import signal, socket; s=socket.socket(1); s.bind("\0weft.daemon"); signal.pause()' &
+        trap "kill $!" EXIT; until ss -xa | grep @weft.daemon; do sleep 0.1; done
+        PURGE=1 {deploy}/uninstall.sh $PREFIX
+        test ! -e called; test ! -e bin/weft; test -e /etc/weft/weft.toml"#
     );
     lab.host(1).run(&["unshare", "-m", "--propagation", "private", "sh", "-c", &script]).ok();
 }
