@@ -83,6 +83,7 @@ fn find_addresses(member: &Member, listen: IpAddr) -> Option<(IpAddr, IpAddr)> {
 /// Announces new addresses when the current ones disappear, while the node is a member.
 pub async fn run(node: Weak<Node>, joined: Arc<Joined>) {
     let mut before = None;
+    let mut is_copy = false;
     loop {
         tokio::time::sleep(INTERVAL).await;
         let Some(node) = node.upgrade() else { return };
@@ -93,7 +94,14 @@ pub async fn run(node: Weak<Node>, joined: Arc<Joined>) {
             find_addresses(&member, node.listen_address().ip()).filter(|next| *next != present);
         // An address can disappear briefly, for example while a lease is renewed.
         if let Some(next) = next.filter(|next| before == Some(*next)) {
-            announce(&node, &joined, next).await;
+            // Otherwise a copy would take the place of its original at the next restart of that.
+            is_copy = is_copy || (next.0 != present.0 && original_responds(&joined, &member).await);
+            if is_copy {
+                let reason = format!("node {} answers at {}", member.node.short(), member.address);
+                node.worker().is_a_copy(&reason);
+            } else {
+                announce(&node, &joined, next).await;
+            }
         }
         before = next;
         drop(node);
@@ -109,10 +117,6 @@ pub async fn run(node: Weak<Node>, joined: Arc<Joined>) {
 async fn announce(node: &Arc<Node>, joined: &Arc<Joined>, (control, data_path): (IpAddr, IpAddr)) {
     let member = joined.member();
     let former = member.address;
-    if former.ip() != control && original_responds(joined, &member).await {
-        node.worker().is_a_copy(&format!("node {} answers at {former}", member.node.short()));
-        return;
-    }
     let address = SocketAddr::new(control, former.port());
     let (known_as, announced) =
         (member.announced().address, member.public.address.unwrap_or(address));

@@ -11,7 +11,7 @@ use weft_model::{
     spec::Role,
 };
 use weft_proto::{
-    convert::status::{hinted, locked_with_hint},
+    convert::status::{hinted, is_copy, locked_with_hint},
     v1::{
         self, UpdateNodeRequest, dispatcher_service_client::DispatcherServiceClient,
         node_service_client::NodeServiceClient,
@@ -40,11 +40,12 @@ pub async fn leave(node: &Arc<Node>, force: bool) -> Result<Vec<String>, Status>
     let Some(joined) = node.joined() else {
         return leave_locked(node, force).await;
     };
-    let is_copy = node.worker().session_status().borrow().copy;
-    let mut warnings = volumes_leaving(node, force)?;
+    let is_refused = || node.worker().session_status().borrow().copy;
+    let only_copies = volumes_leaving(node, force)?;
+    let mut warnings = Vec::new();
     match node.manager() {
         Some(manager) if !force => check_demoted(node, &joined, &manager).await?,
-        Some(manager) if !is_copy => {
+        Some(manager) if !is_refused() => {
             let removed = step_down(node, &joined, &manager);
             if tokio::time::timeout(DEMOTION_DEADLINE, removed).await.is_err() {
                 tracing::warn!("leaving the cluster while this manager may still be a Raft voter");
@@ -54,11 +55,15 @@ pub async fn leave(node: &Arc<Node>, force: bool) -> Result<Vec<String>, Status>
         Some(_) | None => {}
     }
     let managers = node.known_managers();
+    let was_refused = is_refused();
     node.exit().await;
     warnings.extend(leave_as_worker(node).await);
-    // The original of this copied node is still running.
-    if !is_copy {
-        notify_leave(&joined, managers, force).await;
+    if was_refused || notify_leave(&joined, managers, force).await == Caller::Copy {
+        tracing::info!("leaving as the copy of a node that stays in the cluster");
+        let marked = node.worker().mark_volumes_as_copies().await;
+        marked.map_err(|error| Status::internal(error.to_string()))?;
+    } else {
+        warnings.extend(only_copies);
     }
     node.membership().erase().map_err(disk_error)?;
     Ok(warnings)
@@ -134,6 +139,22 @@ async fn check_demoted(node: &Node, joined: &Joined, manager: &Manager) -> Resul
     Err(hinted(Code::FailedPrecondition, what, Some(hint)))
 }
 
+/// Whom the managers take this host for.
+#[derive(PartialEq, Eq)]
+enum Caller {
+    Node,
+    /// Another host is connected as this node.
+    Copy,
+}
+
+/// Waits until a leader has answered this daemon's request for a session.
+async fn judged(node: &Node) -> Caller {
+    let mut status = node.worker().session_status();
+    let answered =
+        status.wait_for(|now| now.role.is_some() || now.copy || now.removed || now.address_taken);
+    if answered.await.is_ok_and(|now| now.copy) { Caller::Copy } else { Caller::Node }
+}
+
 /// Asks the other managers to remove this one from Raft, until they have, or none is left.
 async fn step_down(node: &Node, joined: &Joined, manager: &Manager) {
     let mut client = NodeServiceClient::new(weft_identity::unix_channel(&node.settings().socket()));
@@ -143,6 +164,10 @@ async fn step_down(node: &Node, joined: &Joined, manager: &Manager) {
         ..UpdateNodeRequest::default()
     };
     while has_other_managers(manager) {
+        // A copy would demote its original.
+        if judged(node).await == Caller::Copy {
+            return;
+        }
         if let Err(status) = client.update(demote.clone()).await {
             tracing::warn!(
                 error = status.message(),
@@ -158,7 +183,7 @@ async fn step_down(node: &Node, joined: &Joined, manager: &Manager) {
 
 /// Notifies the managers that no cluster data is left on this node, so that they can release its
 /// addresses.
-async fn notify_leave(joined: &Joined, managers: Vec<SocketAddr>, force: bool) {
+async fn notify_leave(joined: &Joined, managers: Vec<SocketAddr>, force: bool) -> Caller {
     let own = joined.member().announced().address;
     for manager in managers.into_iter().filter(|manager| *manager != own) {
         let Ok(address) = manager.to_string().parse::<HostPort>() else { continue };
@@ -166,11 +191,13 @@ async fn notify_leave(joined: &Joined, managers: Vec<SocketAddr>, force: bool) {
             DispatcherServiceClient::new(weft_identity::channel(&joined.identity, &address));
         let told = client.leave(joined.leave_request(force));
         match tokio::time::timeout(NOTIFY_DEADLINE, told).await {
-            Ok(Ok(_)) => return,
+            Ok(Ok(_)) => break,
+            Ok(Err(status)) if is_copy(&status) => return Caller::Copy,
             Ok(Err(status)) => {
                 tracing::warn!(%manager, error = status.message(), "failed to notify the manager before leaving");
             }
             Err(_) => tracing::warn!(%manager, "timed out notifying the manager before leaving"),
         }
     }
+    Caller::Node
 }

@@ -170,8 +170,8 @@ pub fn is_not_member(status: &Status) -> bool {
 }
 
 /// Hint for a host with a copy of a node's state directory.
-pub const COPY_HINT: &str =
-    "to make this host a separate node: weft cluster leave --force, then weft cluster join";
+pub const COPY_HINT: &str = "to make this host a separate node: weft cluster leave --force, then weft cluster join; \
+     to replace the other machine: shut that down, then restart this daemon";
 
 /// Returns the error for a caller with a copy of another machine's state directory.
 pub fn copy(message: impl Into<String>) -> Status {

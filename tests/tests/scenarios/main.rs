@@ -8,6 +8,7 @@ mod autolock;
 mod bad_input;
 mod big_tcp;
 mod certificates;
+mod clones;
 mod closed;
 mod cloud_stack;
 mod cluster;

@@ -14,7 +14,8 @@ pub use files::KeyError;
 pub(crate) use files::parse as parse_key;
 
 use crate::cluster::{Assigned, SessionStatus, Source};
-use crate::network::tunnel::{Choice, LocalTunnel};
+use crate::host::facts;
+use crate::network::tunnel::{Choice, LocalTunnel, Standing};
 use crate::network::{desired::AssignmentIndex, reconciler::status::ReconcileStatus};
 
 /// Generation of a node's first key.
@@ -32,7 +33,12 @@ impl KeyStore {
     pub fn open(state_dir: &Path, cipher: Cipher, choice: Choice) -> Result<Self, KeyError> {
         let files = files::Files::new(state_dir, cipher);
         let keys = files.load()?;
-        let end = LocalTunnel { choice, keys, translated: false };
+        let is_foreign = files.machine().is_some_and(|machine| machine != facts::machine());
+        if is_foreign {
+            tracing::info!("the WireGuard keys are from another machine; waiting for the managers");
+        }
+        let standing = if is_foreign { Standing::Unproved } else { Standing::Own };
+        let end = LocalTunnel { choice, keys, translated: false, standing };
         Ok(Self { files, end: watch::Sender::new(Arc::new(end)) })
     }
 
@@ -60,10 +66,19 @@ impl KeyStore {
         self.change(|end| end.keys.clear());
     }
 
-    /// Follows the address at which the managers see this node.
-    pub async fn follow_nat(self: Arc<Self>, mut session_status: watch::Receiver<SessionStatus>) {
+    /// Follows the address at which the managers see this node, and whether they take it for a copy.
+    pub async fn follow_session(
+        self: Arc<Self>,
+        mut session_status: watch::Receiver<SessionStatus>,
+    ) {
         loop {
-            let seen_from = session_status.borrow_and_update().seen_from;
+            let SessionStatus { seen_from, copy, manager, .. } =
+                *session_status.borrow_and_update();
+            if copy {
+                self.change(|end| end.standing = Standing::Copy);
+            } else if manager.is_some() {
+                self.admit();
+            }
             // Without a session, the last known state is kept.
             if let Some(translated) = seen_from.and_then(nat::is_translated) {
                 self.change(|end| end.translated = translated);
@@ -71,6 +86,14 @@ impl KeyStore {
             if session_status.changed().await.is_err() {
                 return;
             }
+        }
+    }
+
+    /// Makes the keys those of this machine.
+    fn admit(&self) {
+        self.change(|end| end.standing = Standing::Own);
+        if let Err(error) = self.files.set_machine(&facts::machine()) {
+            tracing::warn!(%error, "failed to record the machine of the WireGuard keys");
         }
     }
 
@@ -233,7 +256,7 @@ mod tests {
             ..SessionStatus::default()
         };
         let (tell, session_status) = watch::channel(seen(None));
-        let following = tokio::spawn(Arc::clone(&store).follow_nat(session_status));
+        let following = tokio::spawn(Arc::clone(&store).follow_session(session_status));
         let mut end = store.end();
         // An address for documentation (RFC 5737), which no host has.
         tell.send_replace(seen(Some("203.0.113.7")));

@@ -124,6 +124,10 @@ impl<D: Dial> Session<D> {
                 session_status.address_taken = ended.address_taken;
                 session_status.lost.get_or_insert_with(Instant::now);
             });
+            if ended.copy {
+                // At the original's next restart, it would be admitted with its outdated volumes.
+                std::future::pending::<()>().await;
+            }
             if began.elapsed() > BACK_OFF.1 {
                 backoff.reset();
             }

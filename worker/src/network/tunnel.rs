@@ -25,6 +25,17 @@ pub struct LocalTunnel {
     /// Whether other nodes see a different address, because of NAT. A NAT device drops the mapping
     /// of a silent node, which then becomes unreachable.
     pub translated: bool,
+    pub standing: Standing,
+}
+
+/// Whether this host may use its keys. A copy of a node would take the links of its original.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Standing {
+    Own,
+    /// The keys come from another machine, and the managers have not admitted this one yet.
+    Unproved,
+    /// Another host is this node.
+    Copy,
 }
 
 impl LocalTunnel {

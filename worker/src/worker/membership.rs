@@ -17,6 +17,8 @@ use weft_model::{
 use weft_proto::{convert::status::COPY_HINT, vital};
 use weft_worker_runtime as runtime;
 
+use weft_worker_runtime::volumes::{self, Error as VolumeError};
+
 use super::Worker;
 use crate::agent::moves;
 use crate::agent::session::{Dial, Session};
@@ -158,6 +160,13 @@ impl Worker {
         self.attachments.set_identity(None);
         self.context.images.set_cluster(None);
         disconnected
+    }
+
+    /// Records that the volumes of this host are copies of another node's.
+    pub async fn mark_volumes_as_copies(&self) -> Result<(), VolumeError> {
+        let volumes = self.context.volumes.clone();
+        let marked = weft_proto::task::spawn_blocking(move || volumes.mark_as_copies()).await;
+        marked.map_err(|error| volumes::failed("mark", &self.state_dir)(error.into()))?
     }
 
     /// Sets whether this node is a locked manager. Its containers keep running.

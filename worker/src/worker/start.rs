@@ -244,8 +244,10 @@ impl Worker {
             "keys",
             Arc::clone(&keys).follow(told.clone(), context.reconciler.status()),
         ));
-        running
-            .spawn(vital::endless("NAT", Arc::clone(&keys).follow_nat(session_status.subscribe())));
+        running.spawn(vital::endless(
+            "NAT",
+            Arc::clone(&keys).follow_session(session_status.subscribe()),
+        ));
         let links = |(kernel, reach, run_dir)| Links {
             kernel,
             reach,

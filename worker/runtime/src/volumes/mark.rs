@@ -73,6 +73,21 @@ impl Volumes {
         Ok(())
     }
 
+    /// Makes each marked volume an older copy, so that no binding takes it for the original. Blocks.
+    pub fn mark_as_copies(&self) -> Result<(), Error> {
+        for name in self.list()?.into_iter().map(|volume| volume.name) {
+            let Some(volume) = self.lock(&name)? else { continue };
+            let path = volume.path.join(RECORD);
+            // Without a generation, a prune would take it.
+            if let Some(mut record) = Record::load(&path)?.filter(|it| it.generation > 1) {
+                record.generation -= 1;
+                record.save(&path)?;
+                super::summary::announce_change();
+            }
+        }
+        Ok(())
+    }
+
     /// Checks that the bound volumes among the mounts of a task have its data, and marks new ones.
     ///
     /// # Errors

@@ -15,6 +15,8 @@ use weft_proto::file;
 
 /// Directory below the state directory.
 const DIRECTORY: &str = "wireguard";
+/// File with the ID of the machine that has last used the keys.
+const MACHINE: &str = "machine";
 /// Extension of a file that is being written; the name before it is the generation.
 const UNFINISHED: &str = "new";
 /// Magic bytes of a file, which change with the format.
@@ -59,6 +61,17 @@ impl Files {
             }
         }
         Ok(keys)
+    }
+
+    pub(crate) fn machine(&self) -> Option<String> {
+        fs::read_to_string(self.directory.join(MACHINE)).ok()
+    }
+
+    pub(crate) fn set_machine(&self, machine: &str) -> io::Result<()> {
+        if !self.directory.exists() || self.machine().as_deref() == Some(machine) {
+            return Ok(());
+        }
+        file::replace(&self.directory.join(MACHINE), machine.as_bytes())
     }
 
     fn load_one(&self, generation: u64) -> Result<Key, KeyError> {

@@ -13,7 +13,10 @@ use weft_overlay::wireguard::{
 };
 
 use super::AssignmentIndex;
-use crate::network::{reach::DetourPeer, tunnel::LocalTunnel};
+use crate::network::{
+    reach::DetourPeer,
+    tunnel::{LocalTunnel, Standing},
+};
 
 /// Most packets a second that a relay passes on for one node: 4.5 Gbit/s in packets of full size.
 const RELAY_RATE: u32 = 400_000;
@@ -26,7 +29,8 @@ impl<'a> AssignmentIndex<'a> {
     /// Returns `None` if this node neither relays nor may need a relay.
     pub fn paths(&self, end: &LocalTunnel) -> Option<Paths> {
         let (cluster, node, relaying) = (self.cluster?, self.node?, self.relaying()?);
-        let generations = node.tunnel.as_ref()?.generations.iter();
+        let generations =
+            node.tunnel.as_ref().filter(|_| end.standing == Standing::Own)?.generations.iter();
         let usage = |id, other| self.usage(id, other, end.choice.engine);
         let has_links = relaying.nodes.iter().any(|(id, other)| usage(id, other).is_active());
         let peer = |(id, other): (&'a NodeId, &'a ReachItem)| {

@@ -11,7 +11,7 @@ use weft_overlay::{
 };
 
 use super::AssignmentIndex;
-use crate::network::tunnel::LocalTunnel;
+use crate::network::tunnel::{LocalTunnel, Standing};
 
 /// Keepalive interval of a node behind NAT, in seconds. NAT devices keep a mapping for at least 30
 /// s (`nf_conntrack_udp_timeout`; RFC 4787, REQ-5, requires more).
@@ -37,7 +37,7 @@ impl AssignmentIndex<'_> {
         let peer =
             |peer: &PeerItem| (peer.number, Node { keepalive, ..at(cluster.wireguard_port, peer) });
         let needed = self.networks.values().any(|network| network.encrypted);
-        (needed && !identities.is_empty()).then(|| Tunnel {
+        (needed && end.standing == Standing::Own && !identities.is_empty()).then(|| Tunnel {
             engine: end.choice.engine,
             identities,
             nodes: self.peers.values().copied().map(peer).collect(),
@@ -158,7 +158,7 @@ mod tests {
     fn end(generations: &[u64]) -> LocalTunnel {
         let keys = generations.iter().map(|generation| (*generation, Key([*generation as u8; 32])));
         let choice = Choice { lanes: 3, ..Choice::in_memory() };
-        LocalTunnel { choice, keys: keys.collect(), translated: false }
+        LocalTunnel { choice, keys: keys.collect(), translated: false, standing: Standing::Own }
     }
 
     #[test]

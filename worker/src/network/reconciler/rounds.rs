@@ -22,8 +22,11 @@ use crate::network::desired::{
     without_unreachable,
 };
 use crate::{
-    host::resolv_conf::HostConf, network::defaults::Defaults, network::edge::WantedEdge,
-    network::resolver::Resolver, network::tunnel::LocalTunnel,
+    host::resolv_conf::HostConf,
+    network::defaults::Defaults,
+    network::edge::WantedEdge,
+    network::resolver::Resolver,
+    network::tunnel::{LocalTunnel, Standing},
 };
 
 /// Delay in which changes are collected, so that a burst of tasks costs one reconciliation.
@@ -114,7 +117,13 @@ impl<K: HostKernel> Loop<K> {
             } else if let Some(known) = known {
                 Ok(known.report)
             } else {
-                let completeness = seen.source.completeness();
+                // A copy gets no newer assignments, and must remove its tunnel.
+                let completeness = match seen.source {
+                    Source::Cached if seen.end.standing == Standing::Copy => {
+                        Source::Managers.completeness()
+                    }
+                    source => source.completeness(),
+                };
                 self.kernel.reconcile(Arc::clone(&desired), completeness, scope).await
             };
             let report = match reconciled {

@@ -7,7 +7,7 @@ use weft_overlay::{Completeness, Dataplane, Report, Scope};
 use super::rounds::{EVENT_PAUSE, RESYNC};
 use super::*;
 use crate::cluster::Source;
-use crate::network::tunnel::Choice;
+use crate::network::tunnel::{Choice, Standing};
 
 /// A kernel that is always in the desired state, with constant events or none.
 struct Counting {
@@ -40,7 +40,12 @@ fn start(
     has_events: bool,
 ) -> (DataplaneReconciler, watch::Receiver<u32>, impl Sized + use<>) {
     let names = Arc::default();
-    let end = LocalTunnel { choice: Choice::in_memory(), keys: BTreeMap::new(), translated: false };
+    let end = LocalTunnel {
+        choice: Choice::in_memory(),
+        keys: BTreeMap::new(),
+        translated: false,
+        standing: Standing::Own,
+    };
     let ((keys, end), (changes, host)) =
         (watch::channel(Arc::new(end)), watch::channel(Arc::default()));
     let (observed, count) = watch::channel(0);
