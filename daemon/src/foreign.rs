@@ -9,11 +9,23 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use anyhow::Context as _;
+
+use crate::lock;
+
 /// Has their paths, each with a NUL at its end.
 pub const FILE: &str = "foreign-files";
 
-/// Notes the entries of these subdirectories.
-pub fn record(state_dir: &Path, names: &[&str]) -> io::Result<()> {
+/// Notes the entries of these subdirectories, unless the directory has ever been locked.
+pub fn record(state_dir: &Path, names: &[&str]) -> anyhow::Result<()> {
+    if state_dir.join(lock::FILE).exists() {
+        return Ok(());
+    }
+    write_list(state_dir, names)
+        .with_context(|| format!("cannot list the files in {}", state_dir.display()))
+}
+
+fn write_list(state_dir: &Path, names: &[&str]) -> io::Result<()> {
     let mut list = Vec::new();
     for name in names.iter().filter(|name| state_dir.join(name).is_dir()) {
         for entry in fs::read_dir(state_dir.join(name))? {

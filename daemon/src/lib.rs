@@ -126,6 +126,7 @@ async fn run_until_stopped(args: DaemonArgs) -> Result<(), Failure> {
     let hangup = signal(SignalKind::hangup()).context("cannot wait for SIGHUP")?;
     settings.start_log().map_err(Failure::Settings)?;
     Platform::read().log();
+    foreign::record(&settings.state_dir, &reset::IN_STATE_DIR)?;
     let lock = lock::take(&settings.state_dir).await?;
     let origin = origin::Origin::find(&settings.state_dir, &settings.run_dir);
     weft_proto::compatibility::set_host(settings.asks_for_0_2().unwrap_or(origin.host));

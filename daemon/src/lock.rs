@@ -23,9 +23,7 @@ use nix::{
 use tokio::time::Instant;
 use weft_worker::network::resolver::process::{DAEMON_LOCK, SUPERVISOR_LOCK};
 
-use crate::{foreign, reset::IN_STATE_DIR};
-
-const FILE: &str = "lock";
+pub(crate) const FILE: &str = "lock";
 
 /// Holds both locks while the daemon runs.
 #[derive(Debug)]
@@ -74,15 +72,11 @@ fn wait_for_mount(path: &Path, own: &Metadata) -> io::Result<()> {
 const TIMEOUT: Duration = Duration::from_millis(1500);
 const PAUSE: Duration = Duration::from_millis(25);
 
-/// Acquires both locks. At the first use of a directory, it notes the files that are there already.
+/// Acquires both locks.
 ///
 /// # Errors
 /// If another daemon holds one of them.
 pub async fn take(state_dir: &Path) -> anyhow::Result<DaemonLock> {
-    if !state_dir.join(FILE).exists() {
-        foreign::record(state_dir, &IN_STATE_DIR)
-            .with_context(|| format!("cannot list the files in {}", state_dir.display()))?;
-    }
     let until = Instant::now() + TIMEOUT;
     loop {
         match try_take(state_dir) {

@@ -161,6 +161,7 @@ impl Installed {
         let unit = self.stop().await?;
         fs::create_dir_all(&self.state_dir)
             .with_context(|| format!("cannot use directory {}", self.state_dir.display()))?;
+        foreign::record(&self.state_dir, &IN_STATE_DIR)?;
         let _only = lock::take(&self.state_dir).await?;
         let failures = reset(&self.state_dir, &self.run_dir, containers).await?;
         anyhow::ensure!(failures.is_empty(), "{}", failures.join("; "));

@@ -4,7 +4,7 @@
 //! returns with the assignments like any other and is served by one [`driver`]; [`manager`] handles
 //! the calls. After a crash at any step, both sides are reconciled: an attachment that is saved but
 //! was never assigned is dropped, and one that is assigned but not saved is released. One that the
-//! managers have lost is requested again ([`claims`]).
+//! managers have lost is requested again ([`renewal`]).
 
 mod backend;
 mod claims;
@@ -13,6 +13,7 @@ mod gateway;
 pub(crate) mod guest;
 mod manager;
 mod member;
+mod renewal;
 mod resolved;
 mod router;
 mod sandbox;
@@ -27,6 +28,7 @@ use weft_worker_runtime::ContainerId;
 use crate::host::netns::NetnsError;
 
 pub use backend::{AttachmentBackend, Held, LiveBackend};
+pub use claims::Containers;
 pub use gateway::GatewayProcess;
 pub use manager::AttachmentManager;
 pub use router::Routers;

@@ -9,6 +9,7 @@ pub mod faulty_mounts;
 pub mod mounted_disks;
 pub mod name_service;
 pub mod netns;
+pub(crate) mod ports;
 mod readings;
 pub mod resolv_conf;
 pub mod resources;

@@ -18,10 +18,10 @@ use super::store::{INTENTS_MAX, Intents};
 use super::{
     AttachError, AttachmentBackend, AttachmentRequest, AttachmentStore, DeviceKind, Intent,
     Progress,
+    claims::{Claims, Containers},
 };
 use crate::cluster::{Assigned, LeaderRequest, Source};
 use crate::host::netns::{Identity, RouteOwner};
-use crate::local::LocalEngine;
 use crate::mutex::lock;
 use crate::{containers::context::Context, network::desired::AssignmentIndex};
 
@@ -42,9 +42,8 @@ pub struct AttachmentManager {
     pub(super) served: super::served::ServedDevices,
     /// Attachments with a pending call, which decides alone what becomes of them.
     calls: Mutex<BTreeSet<AttachmentId>>,
-    pub(super) claims: Mutex<super::claims::Claims>,
-    /// The local engine also requests attachments.
-    pub(super) local: Option<Arc<LocalEngine>>,
+    pub(super) claims: Mutex<Claims>,
+    pub(super) local: Option<Arc<dyn Containers>>,
 }
 
 struct Call<'a> {
@@ -74,7 +73,7 @@ impl AttachmentManager {
         store: AttachmentStore,
         backend: Arc<dyn AttachmentBackend>,
         context: &Arc<Context>,
-        local: Option<Arc<LocalEngine>>,
+        local: Option<Arc<dyn Containers>>,
     ) -> Arc<Self> {
         if let Some(routers) = backend.routers() {
             store.place_routers(|id| routers.path(id));

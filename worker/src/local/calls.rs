@@ -90,7 +90,7 @@ impl LocalEngine {
         let cursor = Some(self.port_cursor.load(Ordering::Relaxed)).filter(|port| *port > 0);
         let done = self.store.propose(request, move |state| {
             let container = known(state, id)?;
-            let is_taken = &networks::is_taken;
+            let is_taken = &crate::host::ports::is_taken;
             let choice = choose::Ports { state, defaults: &defaults, v6, cursor, is_taken };
             let ports = choice.choose(container)?;
             Ok(vec![Command::SetContainer { id, wanted: Wanted::Running, ports, force: Force::No }])

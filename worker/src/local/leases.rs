@@ -19,7 +19,7 @@ use weft_proto::v1::{AttachForeignRequest, EndpointSpec};
 use super::named::{ambiguous, is_exact_match, prefers_local};
 use super::{LocalEngine, error::CallError, live::Activity};
 use crate::mutex::lock;
-use crate::{cluster::LeaderRequest, network::desired::AssignmentIndex};
+use crate::{attach::Containers, cluster::LeaderRequest, network::desired::AssignmentIndex};
 
 /// How long the managers may take to assign addresses.
 const DEADLINE: Duration = Duration::from_secs(20);
@@ -40,17 +40,15 @@ impl Drop for Leased<'_> {
     }
 }
 
-impl LocalEngine {
-    /// Whether an attachment belongs to a container of this node.
-    pub(crate) fn holds(&self, id: AttachmentId) -> bool {
+impl Containers for LocalEngine {
+    fn holds(&self, id: AttachmentId) -> bool {
         // Checks the state last: a lease ends only when the container is in the state.
         let is_leased = lock(&self.leases).contains(&id);
         is_leased
             || self.state().containers().any(|it| it.endpoints.iter().any(|e| e.attachment == id))
     }
 
-    /// Whether an attachment belongs to a container that is not being removed.
-    pub(crate) fn keeps(&self, id: AttachmentId) -> bool {
+    fn keeps(&self, id: AttachmentId) -> bool {
         let state = self.state();
         let owner = state.containers().find(|it| on_cluster(it).any(|own| own.attachment == id));
         owner.is_some_and(|container| {
@@ -59,7 +57,9 @@ impl LocalEngine {
             container.wanted != Wanted::Removed && !is_removing
         })
     }
+}
 
+impl LocalEngine {
     /// Requests addresses for those of `wanted` that are cluster networks, and replaces their names
     /// by IDs.
     ///

@@ -51,7 +51,6 @@ pub use live::Live;
 pub use log::LogError;
 pub(crate) use make::is_ours;
 pub(crate) use named::of_container;
-pub(crate) use networks::is_taken;
 pub use predefined::Pending;
 pub use store::{LocalStore, ProposeError};
 pub use weft_ipam::AddressPool;

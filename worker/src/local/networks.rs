@@ -1,6 +1,6 @@
 //! Networks that users create on this node.
 
-use std::{net::IpAddr, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use ipnet::IpNet;
 use sha2::{Digest as _, Sha256};
@@ -265,15 +265,4 @@ impl LocalEngine {
 
 pub(super) fn host_has_v6() -> bool {
     std::fs::read_to_string("/proc/thread-self/net/if_inet6").is_ok_and(|text| !text.is_empty())
-}
-
-/// Whether another program of the host uses a port.
-pub(crate) fn is_taken(protocol: weft_model::spec::Protocol, host: IpAddr, port: u16) -> bool {
-    use weft_model::spec::Protocol;
-    match protocol {
-        Protocol::Tcp => std::net::TcpListener::bind((host, port)).is_err(),
-        Protocol::Udp => std::net::UdpSocket::bind((host, port)).is_err(),
-        // Checked only when the port is published.
-        Protocol::Sctp => false,
-    }
 }

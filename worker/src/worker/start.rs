@@ -224,7 +224,8 @@ impl Worker {
             assigned: told.clone(),
         });
         let local = own.map(|own| own.into_local(Arc::clone(&context), Arc::clone(&backend)));
-        let attachments = AttachmentManager::new(store, backend, &context, local.clone());
+        let containers = local.clone().map(|local| local as Arc<dyn attach::Containers>);
+        let attachments = AttachmentManager::new(store, backend, &context, containers);
         let mut running = JoinSet::new();
         let host = Arc::clone(&context.host);
         running.spawn(vital::endless("resolvers", async move { host.follow().await }));

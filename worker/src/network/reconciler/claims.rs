@@ -11,7 +11,7 @@ use weft_model::{
 use weft_overlay::{Ingress, Protocol};
 
 use super::UnavailablePorts;
-use crate::local::is_taken;
+use crate::host::ports::is_taken;
 
 /// Returns the ports of services that a container is about to bind.
 pub(super) fn against_services(state: &State, ingress: &Ingress) -> UnavailablePorts {
