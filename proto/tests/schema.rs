@@ -68,6 +68,7 @@ fn every_part_of_the_api_of_earlier_releases_is_still_there() {
         include_str!("../src/schema/0.2.0.txt"),
         include_str!("../src/schema/0.3.0.txt"),
         include_str!("../src/schema/0.4.0.txt"),
+        include_str!("../src/schema/0.5.0.txt"),
     ];
     for line in recorded.into_iter().flat_map(str::lines) {
         let mut words = line.split(' ');

@@ -159,6 +159,11 @@ fn script_of_0_4_0_works() {
 }
 
 #[test]
+fn script_of_0_5_0_works() {
+    replay(&cluster(&weft_binary(), &[]), "0.5.0", &weft_binary());
+}
+
+#[test]
 #[ignore = "soak: builds the old release"]
 fn client_of_0_2_0_works_after_an_upgrade_under_load() {
     let lab = upgraded("0.2.0");
