@@ -278,7 +278,7 @@ fn wireguard_process_ends_with_the_last_encrypted_network() {
     }
     // Keys exist as long as the node is a member.
     let keys = |host: &Host| host.sh(&format!("ls -A {}/wireguard", host.state_dir().display()));
-    assert_eq!(keys(lab.host(2)).ok(), "1");
+    assert_eq!(keys(lab.host(2)).ok(), "1\nmachine");
     lab.host(2).cli("cluster leave").ok();
     keys(lab.host(2)).text().expect_err("the keys are deleted");
 }
@@ -343,7 +343,8 @@ fn wait_rotated(host: &Host, other: &Host, was: &Identity) {
     eventually("the old key is deleted on both nodes", PATIENCE, || {
         let own = config(host)?.identities;
         let theirs = config(other)?.nodes;
-        let files = host.sh(&format!("ls {}/wireguard", host.state_dir().display())).text()?;
+        let files =
+            host.sh(&format!("ls {}/wireguard/[0-9]*", host.state_dir().display())).text()?;
         let node = theirs.values().next().ok_or("the configuration has no node")?;
         let (mine, shown) = (&own[0], &node.identities[0]);
         let done = own.len() == 1

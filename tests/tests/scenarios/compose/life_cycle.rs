@@ -156,7 +156,9 @@ services:
     let other = "weft ps -q --filter name=myapp_app.1";
     let before = sh(&lab, other).ok();
     for start in ["up", "start"] {
-        sh(&lab, "weft compose cp --index 2 compose.yaml app:/quit").ok();
+        // A copy fails if its task ends meanwhile.
+        sh(&lab, "weft compose cp --index 2 compose.yaml app:/copy").ok();
+        sh(&lab, "weft compose exec -d --index 2 app mv /copy /quit").ok();
         until_ok(&lab, "weft service ls | grep 1/2");
         sh(&lab, &format!("weft compose {start}; weft compose exec --index 2 app ls /mark")).ok();
     }
