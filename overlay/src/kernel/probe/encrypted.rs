@@ -182,6 +182,7 @@ impl EncryptedPaths {
     /// Reads the probes that have arrived. Returns whether the MTU of a path has changed in either
     /// direction.
     pub fn read(&mut self, now: Instant) -> bool {
+        let heard_before = BTreeSet::from_iter(self.heard.keys().map(|(node, _)| *node));
         for segment in self.segments.values() {
             for (node, size, told) in segment.arrivals(&self.own) {
                 self.heard.insert((node, size), now);
@@ -196,6 +197,8 @@ impl EncryptedPaths {
         // The largest size of each node is its last, and replaces the others.
         let mut measured = PathMtus::new();
         measured.extend(self.heard.keys().map(|(node, size)| (*node, mtu::MINIMUM.max(*size))));
+        // The largest of a node's first probes may still be on its way.
+        measured.retain(|node, _| heard_before.contains(node));
         let mut narrow = measured.clone();
         for (node, (told, _)) in &self.told {
             let size = narrow.entry(*node).or_insert(u32::MAX);
