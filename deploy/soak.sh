@@ -49,9 +49,11 @@ for name; do
     seeds | containers | traffic) ignored=all ;;
     *) ignored=only ;;
   esac
+  # The last part takes the tests that no other filter selects, and there may be none.
+  if [ "$name" = rest ]; then empty=pass; else empty=fail; fi
   [ "$name" != packages ] || deploy/setup.sh deb
   [ "$name" != upgrades ] || for release in 0.1.0 0.2.0 0.3.0 0.4.0; do deploy/release.sh $release; done
   WEFT_SOAK=1 cargo nextest run --workspace --profile soak --cargo-profile "${PROFILE:-soak}" --run-ignored $ignored \
-    -E "${filters[$name]}" </dev/null || code=1
+    --no-tests $empty -E "${filters[$name]}" </dev/null || code=1
 done
 exit $code
