@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use weft_tests::{Container, Host, Lab, eventually};
 
+use super::secrets::shell;
+
 const PATIENCE: Duration = Duration::from_secs(30);
 /// Health check that fails until the container has the file /tmp/well. Failures do not count for a
 /// long time.
@@ -269,4 +271,22 @@ fn readiness_check_takes_the_traffic_and_gives_it_back() {
         let has_failed = found.iter().any(|task| task[2].contains("unhealthy container"));
         if has_failed { Ok(()) } else { Err(format!("{found:?}")) }
     });
+}
+
+/// The probes follow each other so closely that the end of a container meets each of their steps.
+#[test]
+fn job_does_not_fail_for_the_probe_that_meets_its_end() {
+    let lab = Lab::cluster("last-probe", 1, 0);
+    let create = "weft service create -d --name job --mode replicated-job --replicas 30 \
+                  --max-concurrent 3 --restart-condition none \
+                  --health-cmd true --health-interval 1ms --health-retries 1 $IMAGE sleep 0.2";
+    shell(&lab, 1, create).ok();
+    let is_complete = |[_, state, _]: &[String; 3]| state.starts_with("Complete");
+    let ended = eventually("the job ends", PATIENCE * 4, || {
+        let found = tasks(lab.host(1), "job")?;
+        let is_done = found.len() == 30 && found.iter().all(is_complete);
+        let has_failed = found.iter().any(|[_, state, _]| state.starts_with("Failed"));
+        if is_done || has_failed { Ok(found) } else { Err(format!("{found:?}")) }
+    });
+    assert!(ended.iter().all(is_complete), "{ended:#?}");
 }

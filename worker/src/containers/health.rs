@@ -18,7 +18,9 @@ use weft_model::{
     spec::{Health as Spec, HealthTest},
 };
 use weft_proto::vital;
-use weft_worker_runtime::{ContainerId, Error, ExecConfig, ExecIo, Runtime, Terminal};
+use weft_worker_runtime::{
+    ContainerId, EXIT_NOT_STARTED, Error, ExecConfig, ExecIo, Runtime, Terminal,
+};
 
 use crate::mutex::lock;
 
@@ -153,8 +155,9 @@ impl Checks {
         let limit = or_default(self.spec.timeout, TIMEOUT);
         let answer = timeout(limit, self.ask()).await;
         let finished = SystemTime::now();
-        // A job that has finished must not fail for the probe that it took along.
-        if matches!(answer, Ok(Ok((KILLED, _)) | Err(_))) {
+        // A job that has finished must not fail for the probe that it took along, or kept from
+        // starting.
+        if matches!(answer, Ok(Ok((KILLED | EXIT_NOT_STARTED, _)) | Err(_))) {
             sleep(END_REPORTED).await;
         }
         let (exit_code, output) = match answer {
