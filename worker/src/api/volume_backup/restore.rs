@@ -77,12 +77,14 @@ async fn replace(
         labels.remove(weft_model::stack::NAMESPACE);
     }
     let _held = sources.embedded()?.hold_starts(&name).await;
-    check_unused(sources, &name).await?;
+    let unused = check_unused(sources, &name).await;
     let mark = bound_mark();
+    // This comes first, because a node may still have a move that has ended for its user.
     if was_bound && mark.is_none() {
         let text = format!("volume {name} has left this node during the restore");
         return Err(hinted(Code::FailedPrecondition, text, Some("run the command again")));
     }
+    unused?;
     let generation = mark.map_or(0, |mark| mark.generation);
     let kept = on_volumes(sources, move |all| {
         all.replace_files(&name, &scratch, &origin, &labels, generation)
