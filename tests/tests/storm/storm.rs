@@ -32,6 +32,8 @@ pub struct Storm {
     tasks: BTreeSet<Task>,
     /// The host that has the database's volume.
     database: usize,
+    /// The host of each loss, and of each daemon that was killed.
+    outages: Vec<usize>,
     journal: Arc<Journal>,
     // Dropped after the lab, so that the time line follows the logs of the daemons.
     _report: Report,
@@ -67,7 +69,9 @@ impl Storm {
         let tags = Service::ALL.map(|service| (service, shop.publish(service, None))).into();
         let _report = Report(title, Arc::clone(&journal));
         let tasks = BTreeSet::new();
-        let mut storm = Self { client: None, shop, tags, tasks, database: 0, journal, _report };
+        let outages = Vec::new();
+        let mut storm =
+            Self { client: None, shop, tags, tasks, database: 0, outages, journal, _report };
         storm.journal.note("first deployment");
         storm.shop.deploy(&storm.tags, MONITOR, &[]).ok();
         storm.settle();
@@ -85,9 +89,15 @@ impl Storm {
             Event::Drain(target) => self.drain(self.host(target)),
             Event::Restore(target) => self.restore(self.host(target)),
             Event::KillDaemon { target, during_release } => {
-                self.kill_daemon(self.host(target), during_release);
+                let host = self.host(target);
+                self.outages.push(host);
+                self.kill_daemon(host, during_release);
             }
-            Event::Lose(target, loss, absence) => self.lose(self.host(target), loss, absence),
+            Event::Lose(target, loss, absence) => {
+                let host = self.host(target);
+                self.outages.push(host);
+                self.lose(host, loss, absence);
+            }
         }
         self.check();
     }
@@ -101,12 +111,30 @@ impl Storm {
         wait("the listed tasks serve, and no others", || {
             same("tasks that have answered", &self.journal.servers(since), &listed)
         });
-        wait("top reports health", || {
+        wait("top reports health, or the outages that have recurred", || {
             let top = self.shop.console().weft(&["top"]).text()?;
-            if top.contains("All nodes and services are healthy") { Ok(()) } else { Err(top) }
+            let is_problem =
+                |line: &&str| line.starts_with("problem:") || line.starts_with("unknown:");
+            let problems = Vec::from_iter(top.lines().filter(is_problem));
+            let is_true = if problems.is_empty() {
+                top.contains("All nodes and services are healthy")
+            } else {
+                problems.iter().all(|problem| self.has_recurred(problem))
+            };
+            if is_true { Ok(()) } else { Err(top) }
         });
         self.client = None;
         self.check();
+    }
+
+    /// Returns whether `problem` counts a node's outages, and no more than the storm has caused.
+    fn has_recurred(&self, problem: &str) -> bool {
+        self.outages.iter().any(|host| {
+            let caused = self.outages.iter().filter(|other| *other == host).count();
+            (3..=caused).any(|times| {
+                problem.starts_with(&format!("problem: node n{host} has failed {times} times"))
+            })
+        })
     }
 
     fn check(&self) {
