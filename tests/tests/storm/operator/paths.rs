@@ -1,5 +1,5 @@
 //! Cuts random sets of one-way links among five nodes. Each request that has a way must succeed, and
-//! `top` must name exactly the broken pairs.
+//! `top` must name exactly the broken pairs. It may add that a pair has been broken again and again.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,6 +18,8 @@ const SERVERS: [usize; 2] = [4, 5];
 const UDP: &str = "meta l4proto udp";
 /// ARP passes: without its replies, the other direction would fail too.
 const IP: &str = "ether type ip";
+/// Number of breaks from which Weft reports a path also while it works.
+const RECURRING: usize = 3;
 
 #[test]
 fn fixed_cuts() {
@@ -52,6 +54,8 @@ struct Mesh {
     members: Vec<(u32, String)>,
     vip: String,
     cuts: BTreeMap<(usize, usize), &'static str>,
+    /// How often each pair has been cut, with the lower number first.
+    breaks: BTreeMap<(usize, usize), usize>,
 }
 
 fn pairs() -> impl Iterator<Item = (usize, usize)> {
@@ -81,7 +85,13 @@ impl Mesh {
                 host.cli("node links -a --format {{.Loss}}").is(&["0%"; 2 * (NODES - 1)].join("\n"))
             });
         }
-        Self { members: members.collect(), lab, vip, cuts: BTreeMap::new() }
+        Self {
+            members: members.collect(),
+            lab,
+            vip,
+            cuts: BTreeMap::new(),
+            breaks: BTreeMap::new(),
+        }
     }
 
     /// The manager loses only UDP, so that all nodes stay ready.
@@ -92,6 +102,10 @@ impl Mesh {
             random.random_bool(share).then_some(((a, b), which))
         });
         self.cuts = cuts.collect();
+        // A pair that stays cut counts again, because the new cuts can break its detour.
+        for pair in BTreeSet::from_iter(self.cuts.keys().map(|&(a, b)| (a.min(b), a.max(b)))) {
+            *self.breaks.entry(pair).or_default() += 1;
+        }
         println!("cut: {:?}", self.cuts);
         self.lab.lose(&Vec::from_iter(self.cuts.iter().map(|(&(a, b), which)| (a, b, *which))));
     }
@@ -125,6 +139,7 @@ impl Mesh {
         });
         let top = self.lab.host(1).cli("top").stdout;
         let named = top.lines().filter_map(|it| Some(it.strip_prefix("problem: ")?.to_owned()));
+        let named = named.filter(|problem| !self.is_true_of_the_past(problem));
         let (broken, named) = (BTreeSet::from_iter(broken), BTreeSet::from_iter(named));
         match top.contains("n5") && broken == named {
             true => Ok(()),
@@ -132,5 +147,15 @@ impl Mesh {
                 Err(format!("top lacks {:?}, and has {:?}", &broken - &named, &named - &broken))
             }
         }
+    }
+
+    /// Returns whether a problem of `top` reports breaks that the cuts have caused.
+    fn is_true_of_the_past(&self, problem: &str) -> bool {
+        self.breaks.iter().any(|(&(a, b), &breaks)| {
+            (RECURRING..=breaks).any(|times| {
+                problem == format!("the path between n{a} and n{b} loses many packets")
+                    || problem.starts_with(&format!("path n{a},n{b} has failed {times} times"))
+            })
+        })
     }
 }
