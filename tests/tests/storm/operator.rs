@@ -3,8 +3,8 @@
 //!
 //! [`draw`] turns a seed into a script, of the lines in [`repertoire`]. [`play`] carries it out in a
 //! [`world`], with [`typing`], [`maintenance`], [`faults`] and edits of a [`stack`] file. The judges
-//! are [`records`], [`intent`], [`visitor`], [`guards`], [`keys`], [`releases`] and [`alerts`];
-//! [`settle`] asks them, with the help of [`repair`]. [`shrink`] shortens a script that fails.
+//! are [`records`], [`intent`], [`visitor`], [`guards`], [`keys`], [`unlocking`], [`releases`] and
+//! [`alerts`]; [`settle`] asks them, with the help of [`repair`]. [`shrink`] shortens a script that fails.
 //! [`coverage`] and [`survey`] test the operator itself.
 //! [`paths`] cuts links among five hosts instead.
 
@@ -28,6 +28,7 @@ mod shrink;
 mod stack;
 mod survey;
 mod typing;
+mod unlocking;
 mod visitor;
 mod world;
 
@@ -73,6 +74,8 @@ enum Verdict {
     LostQuorum,
     /// A release serves although its migration has failed.
     UnmigratedRelease,
+    /// The newest unlock key does not open a manager.
+    LockedOut,
     /// A daemon, the command line or the lab has panicked.
     Panic,
 }

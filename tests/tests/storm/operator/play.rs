@@ -63,6 +63,7 @@ impl World {
             ["slow-stops"] => self.write("witness/slow", ""),
             ["wait", millis] => sleep(Duration::from_millis(millis.parse().expect("milliseconds"))),
             ["watch-release"] => self.watch_release()?,
+            ["reopen"] => self.reopen_full_managers()?,
             ["settle"] => self.settle()?,
             ref words => self.fault(words)?,
         }

@@ -71,8 +71,8 @@ impl World {
 
     /// Tries a command with each unlock key, the newest first.
     pub fn order_with_key(&self, n: usize, line: &str) -> bool {
-        self.keys.iter().rev().any(|key| {
-            self.write("input", key);
+        self.keys.iter().rev().any(|shown| {
+            self.write("input", &shown.key);
             self.order(n, line)
         })
     }

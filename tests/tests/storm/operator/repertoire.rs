@@ -11,6 +11,7 @@
 //! | `quorum weft ARGS` | a command that must leave a database its quorum: see [`super::members`] |
 //! | `edit ...` | a change of the stack file: see [`super::stack`] |
 //! | `watch-release` | checks that a failed release does not serve: see [`super::releases`] |
+//! | `reopen` | checks that the newest unlock key opens a manager: see [`super::unlocking`] |
 //! | `settle` | ends all faults, and waits until the cluster serves |
 //! | any other | see [`super::faults`] |
 //!
@@ -247,6 +248,12 @@ const CLUSTER: Lines = &[
     ),
     // A fault could swallow the only copy of the new key.
     (1, "settle; weft cluster update --autolock{|; weft cluster unlock-key --rotate}; settle"),
+    // A rotation without a quorum may take effect later, so the operator asks for the key again.
+    (
+        1,
+        "settle; weft cluster update --autolock; weft cluster unlock-key; settle; fill-disk $node{|; wait 6000}; \
+         weft cluster unlock-key --rotate; weft cluster unlock-key; reopen; settle; weft cluster unlock-key",
+    ),
     (
         1,
         "{|settle; weft cluster update --autolock; settle; }kill-daemon $a; mend; on $a weft cluster unlock",

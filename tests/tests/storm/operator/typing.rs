@@ -12,12 +12,12 @@ use super::{
     Judged, Verdict,
     records::Excuse,
     stack::LEDGERS,
+    unlocking::UnlockKey,
     world::{HOSTS, World, number, service_of},
 };
 
 /// Time after which the operator stops waiting for a command, as for a task that no node can take.
 const COMMAND_SECONDS: u32 = 25;
-const UNLOCK_KEY: &str = "WFTKEY-";
 const NOWHERE: &str = "node.hostname==nowhere";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -130,11 +130,9 @@ impl World {
             if outcome.said.contains("panicked at") {
                 return Err(Verdict::Panic.because(&outcome.said));
             }
-            if let Some(key) =
-                outcome.said.split_whitespace().find(|word| word.starts_with(UNLOCK_KEY))
-            {
-                self.write("input", key);
-                self.keys.push(key.to_owned());
+            if let Some(shown) = UnlockKey::find_in(&outcome.said) {
+                self.write("input", &shown.key);
+                self.keys.push(shown);
             }
             self.has_new_root |= outcome.line.starts_with("cluster ca --rotate");
             self.excuse_losses(typed, outcome);

@@ -20,6 +20,7 @@ use super::{
     records::{Records, Witness},
     stack::{IMAGE, Stack},
     typing::Typed,
+    unlocking::UnlockKey,
     visitor::PAGE,
 };
 
@@ -53,7 +54,7 @@ pub struct World {
     pub backed_up_on: Option<usize>,
     pub has_new_root: bool,
     /// All unlock keys that were printed.
-    pub keys: Vec<String>,
+    pub keys: Vec<UnlockKey>,
     name: String,
     start: Instant,
 }
