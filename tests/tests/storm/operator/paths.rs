@@ -1,5 +1,5 @@
 //! Cuts random sets of one-way links among five nodes. Each request that has a way must succeed, and
-//! `top` must name exactly the broken pairs. It may add that a pair has been broken again and again.
+//! `top` must name exactly the broken pairs. While the cuts go on, it may add those that keep breaking.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -26,26 +26,58 @@ fn fixed_cuts() {
     let (mut mesh, mut random) = (Mesh::new(), StdRng::seed_from_u64(1));
     for _ in 0..3 {
         mesh.cut(&mut random);
-        eventually("requests and status follow the cuts", TIMEOUT * 2, || mesh.check());
+        eventually("requests and status follow the cuts", TIMEOUT * 2, || {
+            mesh.check(&History::default())
+        });
     }
 }
 
 #[test]
-#[ignore = "soak: takes five minutes"]
+#[ignore = "soak: takes ten minutes"]
 fn fresh_cuts() {
     let seed = setting(SEED).unwrap_or_else(|| rand::random::<u32>().into());
     let (mut mesh, mut random) = (Mesh::new(), StdRng::seed_from_u64(seed));
-    let end = Instant::now() + Duration::from_secs(setting(SECONDS).unwrap_or(300));
+    let length = Duration::from_secs(setting(SECONDS).unwrap_or(300));
+    let end = Instant::now() + length;
+    let mut history = History::default();
     let mut failures = 0;
     while Instant::now() < end {
         mesh.cut(&mut random);
+        history.note(mesh.cuts.keys().copied());
         thread::sleep(Duration::from_secs(5));
-        if let Err(error) = mesh.check() {
+        if let Err(error) = mesh.check(&history) {
             println!("failed: {error}");
             failures += 1;
         }
     }
     assert_eq!(failures, 0, "{SEED}={seed}");
+
+    // A recurring problem stays for twice the longest time between two of its occurrences.
+    mesh.mend();
+    eventually("top reports no path", 2 * length + TIMEOUT, || mesh.check(&History::default()));
+}
+
+/// How often each pair has been cut, with the lower number first.
+#[derive(Default)]
+struct History(BTreeMap<(usize, usize), usize>);
+
+impl History {
+    /// A pair that stays cut counts again, because the new cuts can break its detour.
+    fn note(&mut self, cuts: impl Iterator<Item = (usize, usize)>) {
+        for pair in BTreeSet::from_iter(cuts.map(|(a, b)| (a.min(b), a.max(b)))) {
+            *self.0.entry(pair).or_default() += 1;
+        }
+    }
+
+    /// Returns whether a problem of `top` reports repeated breaks, and no more than there were cuts.
+    fn explains(&self, problem: &str) -> bool {
+        self.0.iter().any(|(&(a, b), &cuts)| {
+            (RECURRING..=cuts).any(|times| {
+                problem == format!("the path between n{a} and n{b} loses many packets")
+                    || problem.starts_with(&format!("path n{a},n{b} has failed {times} times"))
+            })
+        })
+    }
 }
 
 struct Mesh {
@@ -54,8 +86,6 @@ struct Mesh {
     members: Vec<(u32, String)>,
     vip: String,
     cuts: BTreeMap<(usize, usize), &'static str>,
-    /// How often each pair has been cut, with the lower number first.
-    breaks: BTreeMap<(usize, usize), usize>,
 }
 
 fn pairs() -> impl Iterator<Item = (usize, usize)> {
@@ -85,13 +115,7 @@ impl Mesh {
                 host.cli("node links -a --format {{.Loss}}").is(&["0%"; 2 * (NODES - 1)].join("\n"))
             });
         }
-        Self {
-            members: members.collect(),
-            lab,
-            vip,
-            cuts: BTreeMap::new(),
-            breaks: BTreeMap::new(),
-        }
+        Self { members: members.collect(), lab, vip, cuts: BTreeMap::new() }
     }
 
     /// The manager loses only UDP, so that all nodes stay ready.
@@ -102,15 +126,16 @@ impl Mesh {
             random.random_bool(share).then_some(((a, b), which))
         });
         self.cuts = cuts.collect();
-        // A pair that stays cut counts again, because the new cuts can break its detour.
-        for pair in BTreeSet::from_iter(self.cuts.keys().map(|&(a, b)| (a.min(b), a.max(b)))) {
-            *self.breaks.entry(pair).or_default() += 1;
-        }
         println!("cut: {:?}", self.cuts);
         self.lab.lose(&Vec::from_iter(self.cuts.iter().map(|(&(a, b), which)| (a, b, *which))));
     }
 
-    fn check(&self) -> Result<(), String> {
+    fn mend(&mut self) {
+        self.cuts.clear();
+        self.lab.lose(&[]);
+    }
+
+    fn check(&self, history: &History) -> Result<(), String> {
         let is_cut = |a, b| self.cuts.contains_key(&(a, b));
         let from = |n: usize| {
             let pid = self.members[n - 1].0;
@@ -139,7 +164,7 @@ impl Mesh {
         });
         let top = self.lab.host(1).cli("top").stdout;
         let named = top.lines().filter_map(|it| Some(it.strip_prefix("problem: ")?.to_owned()));
-        let named = named.filter(|problem| !self.is_true_of_the_past(problem));
+        let named = named.filter(|problem| !history.explains(problem));
         let (broken, named) = (BTreeSet::from_iter(broken), BTreeSet::from_iter(named));
         match top.contains("n5") && broken == named {
             true => Ok(()),
@@ -147,15 +172,5 @@ impl Mesh {
                 Err(format!("top lacks {:?}, and has {:?}", &broken - &named, &named - &broken))
             }
         }
-    }
-
-    /// Returns whether a problem of `top` reports breaks that the cuts have caused.
-    fn is_true_of_the_past(&self, problem: &str) -> bool {
-        self.breaks.iter().any(|(&(a, b), &breaks)| {
-            (RECURRING..=breaks).any(|times| {
-                problem == format!("the path between n{a} and n{b} loses many packets")
-                    || problem.starts_with(&format!("path n{a},n{b} has failed {times} times"))
-            })
-        })
     }
 }
