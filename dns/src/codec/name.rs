@@ -1,5 +1,7 @@
 //! Names in wire form (RFC 1035 sections 3.1 and 4.1.4), and as text for searching zones.
 
+use std::ops::Range;
+
 use crate::limits::POINTER_HOPS;
 
 /// Longest name in wire form, including all length bytes.
@@ -17,6 +19,16 @@ pub fn plain_end(message: &[u8], start: usize) -> Option<usize> {
 /// Returns the end of the name at `start`, which may be compressed. The complete name is checked:
 /// each pointer must go backwards (never into the header), and at most `POINTER_HOPS` are followed.
 pub fn end(message: &[u8], start: usize) -> Option<usize> {
+    end_within(message, start, |_| true)
+}
+
+/// Like [`end`], but `allows` must accept the position of each piece of the name. A piece is a run
+/// of labels, with the pointer or the empty label after it.
+pub fn end_within(
+    message: &[u8],
+    start: usize,
+    allows: impl Fn(Range<usize>) -> bool,
+) -> Option<usize> {
     let (mut at, mut total, mut hops, mut after) = (start, 0usize, 0usize, None);
     let mut segment = start;
     loop {
@@ -26,6 +38,9 @@ pub fn end(message: &[u8], start: usize) -> Option<usize> {
             let target = (usize::from(length & !POINTER) << 8) | usize::from(low);
             hops += 1;
             if hops > POINTER_HOPS || target >= segment || target < super::HEADER {
+                return None;
+            }
+            if !allows(segment..at + 2) {
                 return None;
             }
             after = after.or(Some(at + 2));
@@ -42,7 +57,7 @@ pub fn end(message: &[u8], start: usize) -> Option<usize> {
             return None;
         }
         if length == 0 {
-            return after.or(Some(at));
+            return allows(segment..at).then(|| after.unwrap_or(at));
         }
     }
 }

@@ -1,7 +1,8 @@
 //! Answer of an upstream server, checked and reduced to the parts that a client gets: header,
 //! question, answers, authority. The additional section is removed, including the server's OPT
-//! record. This breaks no compression pointers, because all of them point backwards.
+//! record. This breaks no compressed name, because none may reach beyond its own record.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use crate::answer::ForwardedQuery;
@@ -49,9 +50,10 @@ impl Relay {
         let (mut at, mut records) = (HEADER + question, Vec::new());
         for _ in 0..answers + authority {
             let record = record::at(message, at)?;
-            check_names(message, &record)?;
-            at = record.data.end;
+            let end = record.data.end;
             records.push(record);
+            check_names(message, at, &records)?;
+            at = end;
         }
         let keep = keep(message, &records[..answers], &records[answers..]);
         let mut bytes = message[..at].to_vec();
@@ -124,18 +126,29 @@ fn clamped(ttl: u32) -> u32 {
     if ttl > TTL_MAX { 0 } else { ttl.min(CACHE_TTL) }
 }
 
-/// Checks the names in the data of types that may compress them, so that no broken pointer reaches
-/// a client's library (RFC 9267).
-fn check_names(message: &[u8], record: &Record) -> Option<()> {
+/// Checks the names of the last of `records`, which begins at `owner`, so that no broken pointer
+/// reaches a client's library (RFC 9267).
+fn check_names(message: &[u8], owner: usize, records: &[Record]) -> Option<()> {
+    let record = records.last()?;
+    let name_end = |start| name::end_within(message, start, |piece| is_kept(piece, records));
+    name_end(owner)?;
     let start = record.data.start;
     let end = match record.rtype {
-        NS | CNAME | DNAME | rtype::PTR => name::end(message, start)?,
-        MX => name::end(message, start + 2)?,
-        rtype::SOA => name::end(message, name::end(message, start)?)? + SOA_NUMBERS,
+        NS | CNAME | DNAME | rtype::PTR => name_end(start)?,
+        MX => name_end(start + 2)?,
+        rtype::SOA => name_end(name_end(start)?)? + SOA_NUMBERS,
         // Unknown types have no compressed names.
         _ => record.data.end,
     };
     (end == record.data.end).then_some(())
+}
+
+/// Returns whether a client that gets the last of `records` also gets these bytes unchanged. Later
+/// records may be left out, and TTLs are rewritten.
+fn is_kept(bytes: Range<usize>, records: &[Record]) -> bool {
+    let earlier = records.partition_point(|record| record.ttl_at + 4 <= bytes.start);
+    let has_ttl = records.get(earlier).is_some_and(|next| next.ttl_at < bytes.end);
+    !has_ttl && records.last().is_some_and(|last| bytes.end <= last.data.end)
 }
 
 /// Returns the smallest TTL of the answers, and of the negative answer in the authority section, if
@@ -231,6 +244,27 @@ mod tests {
         for (rtype, data) in bad {
             assert!(new(rtype, data).is_none(), "{rtype} {data:?}");
         }
+    }
+
+    #[test]
+    fn names_consist_of_bytes_that_the_client_gets_unchanged() {
+        const TXT: u8 = 16;
+        let ttl_at = (HEADER + QUESTION.len() + 6) as u8;
+        let data_at = ttl_at + 6;
+        // An alias follows a text, and points into it. The additional section ends with zeros.
+        let accepts = |text: &[u8], target: u8| {
+            let alias = record(5, 60, &[0xc0, target]);
+            let records = [record(TXT, 1 << 16, text), alias, record(TXT, 60, &[0; 40])];
+            Relay::new(&message([2, 0, 1], &records.concat()), QUESTION.len()).is_some()
+        };
+        assert!(accepts(b"\x01a\x00", data_at));
+        assert!(!accepts(b"\x28a\x00", data_at), "a label that ends in the additional section");
+        assert!(!accepts(b"\x01a\x00", ttl_at + 3), "an empty label in a TTL");
+
+        let mut owned_by_a_ttl = record(TXT, 60, b"");
+        owned_by_a_ttl[1] = ttl_at + 3;
+        let records = [record(TXT, 1 << 16, b""), owned_by_a_ttl].concat();
+        assert_eq!(Relay::new(&message([2, 0, 0], &records), QUESTION.len()), None);
     }
 
     proptest! {
