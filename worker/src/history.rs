@@ -144,7 +144,7 @@ fn read_host() -> Option<Counters> {
     };
     let [user, nice, system, _, _, irq, softirq] = *numbers("/proc/stat", "cpu ")?.first_chunk()?;
     let tick = 1_000_000_000 / u64::try_from(sysconf(SysconfVar::CLK_TCK).ok()??).ok()?;
-    let bytes = |key| Some(numbers("/proc/meminfo", key)?.first()? * 1024);
+    let bytes = |key| numbers("/proc/meminfo", key)?.first()?.checked_mul(1024);
     let memory = bytes("MemTotal:")?.saturating_sub(bytes("MemAvailable:")?);
     Some([(user + nice + system + irq + softirq).wrapping_mul(tick), memory, 0, 0])
 }

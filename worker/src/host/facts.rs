@@ -74,7 +74,7 @@ fn text(path: &'static str) -> Result<String, FactError> {
 pub(crate) fn memory(meminfo: &str) -> u64 {
     let total = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"));
     let kilobytes = total.and_then(|rest| rest.split_whitespace().next()?.parse::<u64>().ok());
-    kilobytes.unwrap_or(0) * 1024
+    kilobytes.and_then(|kilobytes| kilobytes.checked_mul(1024)).unwrap_or(0)
 }
 
 #[cfg(test)]
