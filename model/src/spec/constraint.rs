@@ -86,8 +86,8 @@ impl FromStr for Constraint {
         if value.is_empty() {
             return Err(invalid("has no value"));
         }
-        // Without the spaces, it would be parsed differently.
-        if key.ends_with('=') {
+        // It is stored without the spaces, and would then be parsed differently.
+        if key.ends_with('=') || (equal == Comparison::NotEqual && value.starts_with('=')) {
             return Err(invalid("the operator must be == or !="));
         }
         let lower = key.to_ascii_lowercase();
@@ -173,6 +173,20 @@ mod tests {
         for bad in ["", "node.role", "node.labels.==x", "engine.labels.==x", "role==x", "node.id=="]
         {
             assert!(bad.parse::<Constraint>().is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn every_accepted_text_is_read_back_from_its_stored_form() {
+        let mut texts = vec!["node.role".to_owned(), "node.labels.".to_owned()];
+        for _ in 0..7 {
+            let longer = |text: &String| ['=', '!', ' ', 'a'].map(|next| format!("{text}{next}"));
+            texts = texts.iter().flat_map(longer).collect();
+        }
+        let accepted: Vec<Constraint> = texts.iter().filter_map(|text| text.parse().ok()).collect();
+        assert!(!accepted.is_empty());
+        for constraint in accepted {
+            assert_eq!(constraint.to_string().parse(), Ok(constraint));
         }
     }
 }
