@@ -159,6 +159,12 @@ impl<M: Machine> Store<M> {
         if size > limit {
             return Err(ProposeError::TooBig { size, limit });
         }
+        // In the log, a command that cannot be decoded would stop this manager at every start, and
+        // the others would refuse it together with all later entries.
+        if let Err(error) = codec::decode_whole::<M::Proposal>("a proposal", &bytes) {
+            tracing::error!(%error, "refusing a proposal that could not be applied");
+            return Err(ProposeError::Encode { reason: error.to_string() });
+        }
         if let Err(full) = self.check_room()
             && !(M::is_essential(proposal) && self.fits_reserve(size as u64))
         {

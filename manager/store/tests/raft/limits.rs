@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use weft_manager_store::{MAX_MESSAGE_BYTES, MAX_PROPOSAL_BYTES, ProposeError};
 
-use crate::support::{Cluster, Write};
+use crate::support::{Cluster, UNREADABLE, Write};
 
 #[tokio::test(start_paused = true)]
 async fn a_proposal_over_the_limit_is_refused_with_its_size() {
@@ -16,6 +16,18 @@ async fn a_proposal_over_the_limit_is_refused_with_its_size() {
     };
     assert!(size > MAX_PROPOSAL_BYTES);
     cluster.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_proposal_that_cannot_be_read_back_is_refused_and_the_log_goes_on() {
+    for managers in [1, 3] {
+        let cluster = Cluster::of(managers).await;
+        let refused = cluster.leader().await.propose(Write(UNREADABLE.to_owned())).await;
+        assert!(matches!(refused, Err(ProposeError::Encode { .. })), "{refused:?}");
+        cluster.replicate("next").await;
+        assert_eq!(cluster.store(1).view().texts(), ["next"]);
+        cluster.close().await;
+    }
 }
 
 #[tokio::test(start_paused = true)]

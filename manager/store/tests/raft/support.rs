@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
 use tokio::time::Instant;
 use weft_manager_store::{
     Backend, Machine, Member, MemberError, MemoryDisk, Peer, ProposeError, Store, StoreConfig,
@@ -20,6 +20,8 @@ const POLL: Duration = Duration::from_millis(5);
 
 /// A line that makes the state machine panic.
 pub(crate) const POISON: &str = "poison";
+/// A line that can be encoded, but not decoded.
+pub(crate) const UNREADABLE: &str = "unreadable";
 
 /// The written lines by log index.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -28,7 +30,12 @@ pub(crate) struct TestState {
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Write(pub(crate) String);
+pub(crate) struct Write(#[serde(deserialize_with = "read_line")] pub(crate) String);
+
+fn read_line<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
+    let line = String::deserialize(deserializer)?;
+    if line == UNREADABLE { Err(D::Error::custom("a test asked for this error")) } else { Ok(line) }
+}
 
 impl Machine for TestState {
     type Proposal = Write;
