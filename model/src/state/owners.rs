@@ -96,6 +96,17 @@ impl State {
         self.second_writers() == SecondWriters::None
     }
 
+    /// Returns whether the cluster only warns if `spec` writes the data of `other` by accident.
+    pub fn tolerates_second_writer(&self, spec: &ServiceSpec, other: &ServiceSpec) -> bool {
+        match self.second_writers() {
+            SecondWriters::All => true,
+            SecondWriters::Unlike => {
+                self.service_named(&spec.name).is_some() || !are_alike(spec, other)
+            }
+            SecondWriters::None => false,
+        }
+    }
+
     /// Returns the stack for which a volume was created, as the nodes report it.
     pub fn volume_owner(&self, name: &str) -> Option<&str> {
         self.reported_owner(name).filter(|stack| !stack.is_empty())
@@ -131,14 +142,13 @@ impl State {
         is_companion: &dyn Fn(&ServiceSpec) -> bool,
     ) -> Result<(), Rejected> {
         let present = self.service_named(&spec.name).map(|service| &*service.spec);
-        let allowed = self.second_writers();
         // `State::permit` does this for users.
         for usage in usages(spec).filter(|_| self.grant().is_none()) {
             let is_new =
                 present.is_none_or(|present| usages(present).all(|old| old.name != usage.name));
             let Some(owner) = self.other_claimant(&usage).filter(|_| is_new) else { continue };
             let has_users = self.grants().any(|grant| grant.allows(Right::Read, Some(owner)));
-            if allowed == SecondWriters::None || has_users {
+            if self.prevents_second_writers() || has_users {
                 return Err(Rejected::Forbidden {
                     what: format!("volume {} cannot be used", usage.name),
                     why: format!("it belongs to the stack {owner}"),
@@ -158,11 +168,7 @@ impl State {
                 if before.is_some_and(|before| !before.is_rival_of(other)) {
                     continue;
                 }
-                let is_allowed = match allowed {
-                    SecondWriters::All => true,
-                    SecondWriters::Unlike => present.is_some() || !are_alike(spec, other),
-                    SecondWriters::None => false,
-                };
+                let is_allowed = self.tolerates_second_writer(spec, other);
                 if runs(spec) && runs(other) && !before.is_some_and(runs) && !is_allowed {
                     return Err(Rejected::Forbidden {
                         what: format!(

@@ -16,16 +16,14 @@ pub(super) fn check(
     spec: &ServiceSpec,
     is_deployed_with: &dyn Fn(&ServiceSpec) -> bool,
 ) -> Result<(), Rejected> {
-    let own_stack = stack::name(&spec.labels);
     let present = state.service_named(&spec.name).map(|service| &service.spec);
-    if own_stack.is_none() || present.is_some_and(|present| is_single(present)) {
+    if stack::name(&spec.labels).is_none() || present.is_some_and(|present| is_single(present)) {
         return Ok(());
     }
     let mut twins = of(state, spec).filter(|(other, _)| {
-        stack::name(&other.labels) == own_stack
-            && other.container.env == spec.container.env
-            && other.ports == spec.ports
+        could_be_renamed(spec, other)
             && !is_deployed_with(other)
+            && !state.tolerates_second_writer(spec, other)
     });
     let Some((other, path)) = twins.next() else { return Ok(()) };
     let other = &other.name;
@@ -38,18 +36,31 @@ pub(super) fn check(
     })
 }
 
-/// Returns a warning for each twin in another project, which may be this one under its former name.
+/// Returns a warning for each twin in another project, which may be this one under its former name,
+/// and for each twin in its own stack if the cluster does not refuse them all.
 pub(crate) fn notices(state: &State, spec: &ServiceSpec) -> Vec<String> {
     let is_of_other_project = |other: &ServiceSpec| {
         other.in_project && stack::name(&other.labels) != stack::name(&spec.labels)
     };
+    let is_tolerated =
+        |other: &ServiceSpec| !state.prevents_second_writers() && could_be_renamed(spec, other);
     let notice = |(other, path): (&ServiceSpec, String)| {
         format!(
             "{} and {} run the same program on {path}, and both write it",
             spec.name, other.name
         )
     };
-    of(state, spec).filter(|(other, _)| is_of_other_project(other)).map(notice).collect()
+    of(state, spec)
+        .filter(|(other, _)| is_of_other_project(other) || is_tolerated(other))
+        .map(notice)
+        .collect()
+}
+
+/// Returns whether two twins could be the two names of one service in a stack.
+fn could_be_renamed(spec: &ServiceSpec, other: &ServiceSpec) -> bool {
+    stack::name(&other.labels) == stack::name(&spec.labels)
+        && other.container.env == spec.container.env
+        && other.ports == spec.ports
 }
 
 fn of<'a>(

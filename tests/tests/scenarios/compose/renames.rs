@@ -24,6 +24,35 @@ services:
 }
 
 #[test]
+fn compatibility_decides_which_second_writer_of_a_path_is_refused() {
+    let lab = project(
+        "rename-former",
+        "
+services:
+  old: {<<: *base, volumes: ['$PWD/../db:/db']}
+",
+    );
+    sh(&lab, &format!("weft compose up; {RENAME}")).ok();
+    sh(&lab, r"sed 's|^  new:|  other:|; s|:/db.|&, /logs|' compose.yaml >other.yaml").ok();
+    let other = "weft compose -f other.yaml up";
+    sh(&lab, other).refused(1, &["myapp_other would write", "beside myapp_old"]);
+
+    let warnings_with = |release: &str, line: &str| {
+        lab.host(1).stop();
+        lab.host(1).start_with(&["--compatibility", release]);
+        eventually("the setting counts", TIMEOUT, || {
+            let output = sh(&lab, line);
+            output.text().map(|_| output.stderr)
+        })
+    };
+    let warnings = warnings_with("0.4", other);
+    assert!(warnings.contains("myapp_other and myapp_old run the same program"), "{warnings}");
+    sh(&lab, "weft compose up").refused(1, &["myapp_new would write", "beside myapp_old"]);
+    let warnings = warnings_with("0.3", "weft compose up");
+    assert!(warnings.contains("myapp_new and myapp_old run the same program"), "{warnings}");
+}
+
+#[test]
 fn new_volume_names_the_one_that_a_rename_leaves_behind() {
     let lab = project(
         "rename-folder",
