@@ -83,9 +83,11 @@ def files(project, chance):
         "app": service(kinds, depends_on=chance.choice([[], ["db"]])),
         "tool": service(kinds, profiles=["tools"]),
     }
+    # With the same command, Weft would take it for a renamed service, and refuse it a path that the other writes.
+    docs = service(["host"], command=[f"{MAIN} # docs"])
     return {
         "compose.yaml": {"name": project, "services": services, "volumes": {"named": {}}},
-        "other.yaml": {"name": project, "services": {"docs": service(["host"])}},
+        "other.yaml": {"name": project, "services": {"docs": docs}},
     }
 
 
