@@ -156,6 +156,8 @@ impl Host {
             format!("FAKETIME_TIMESTAMP_FILE={}", file.display()),
             "FAKETIME_CACHE_DURATION=1".to_owned(),
             "FAKETIME_DONT_FAKE_MONOTONIC=1".to_owned(),
+            // Otherwise each timed wait on the monotonic clock returns at once, and the allocator's threads spin.
+            "FAKETIME_FORCE_MONOTONIC_FIX=0".to_owned(),
             "FAKETIME_DISABLE_SHM=1".to_owned(),
             "NO_FAKE_STAT=1".to_owned(),
         ]
