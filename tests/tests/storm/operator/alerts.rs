@@ -5,10 +5,19 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{Judged, Verdict, faults::Harm, world::World};
+use super::{
+    Judged, Verdict,
+    faults::Harm,
+    world::{Node, World},
+};
 
 /// Time within which the owner must hear of a fault that lasts.
 const TELL_WITHIN: Duration = Duration::from_secs(60);
+
+/// The alert of a drained node that is down is due after five minutes, or never.
+fn is_in_maintenance(node: &Node) -> bool {
+    node.availability == "Drain" && node.status == "Down"
+}
 
 impl World {
     /// Whatever has happened to the managers, they still reach the receiver.
@@ -43,7 +52,10 @@ impl World {
             let is_harmless = match harm {
                 Harm::Hanging => self.visit(&nodes).is_ok(),
                 Harm::Lossy if !self.has_link_to_lossy_node() => true,
-                _ => nodes.iter().all(|node| !self.harms.contains(&(node.host, harm))),
+                _ => nodes
+                    .iter()
+                    .filter(|node| !is_in_maintenance(node))
+                    .all(|node| !self.harms.contains(&(node.host, harm))),
             };
             let is_told = self
                 .receiver

@@ -65,6 +65,7 @@ pub struct Node {
     pub id: String,
     pub host: usize,
     pub status: String,
+    pub availability: String,
     /// Empty for a worker.
     pub manager_status: String,
 }
@@ -195,12 +196,11 @@ impl World {
 
     /// Returns a manager that has a quorum, and its list of nodes.
     pub fn nodes(&self) -> Result<(usize, Vec<Node>), String> {
-        let list =
-            "node ls --no-trunc --format {{.ID}},{{.Hostname}},{{.Status}},{{.ManagerStatus}}";
+        let list = "node ls --no-trunc --format {{.ID}},{{.Hostname}},{{.Status}},{{.Availability}},{{.ManagerStatus}}";
         let node = |line: &str| {
-            let [id, name, status, manager_status] =
-                Vec::from_iter(line.split(',').map(str::to_owned)).try_into().expect("four fields");
-            Node { id, host: number(&name), status, manager_status }
+            let [id, name, status, availability, manager_status] =
+                Vec::from_iter(line.split(',').map(str::to_owned)).try_into().expect("five fields");
+            Node { id, host: number(&name), status, availability, manager_status }
         };
         let mut errors = "no manager lists the nodes\n".to_owned();
         for n in HOSTS.filter(|n| self.is_awake(*n) && self.has_store(*n)) {
