@@ -73,6 +73,9 @@ async fn invalid_services_are_refused() {
     let mut spec = web(1, "a");
     spec.container = None;
     refused(node.create_service(spec).await, Code::InvalidArgument);
+    let mut spec = web(1, "a");
+    spec.placement.get_or_insert_default().constraints.push("node.role != =x".to_owned());
+    refused_for(node.create_service(spec).await, Code::InvalidArgument, "the operator must be");
     node.create_service(web(1, "a")).await.unwrap();
     let answer = node.create_service(web(1, "a")).await;
     refused_for(answer, Code::AlreadyExists, "service web already exists");
