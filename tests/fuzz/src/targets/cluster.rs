@@ -265,7 +265,8 @@ pub fn certificates(input: &[u8]) {
 pub fn tokens(input: &[u8]) {
     let Ok(text) = std::str::from_utf8(input) else { return };
     if let Ok(token) = text.parse::<JoinToken>() {
-        assert_eq!(token.to_string(), text);
+        // What pasting leaves around a token is no part of it.
+        assert_eq!(token.to_string(), text.trim_matches(|c: char| !c.is_ascii_alphanumeric()));
         assert!(!token.pins(text));
     }
     if let Ok(place) = text.parse::<HostPort>() {
