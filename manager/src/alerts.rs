@@ -28,8 +28,10 @@ const LEADERLESS: Duration = Duration::from_secs(40);
 
 #[derive(Default)]
 struct Alerter {
-    /// Present while this manager leads.
+    /// Present once this manager has led.
     observer: Option<Observer>,
+    /// Since when it does not lead.
+    absent_since: Option<Time>,
     leaderless_since: Option<Time>,
     /// By the keys of the problems.
     logged: BTreeMap<String, Severity>,
@@ -61,12 +63,16 @@ impl Alerter {
             let mut problems = manager.core.health.memory().services.take_rollbacks();
             problems.extend(api::problems::all(manager));
             self.log(&problems);
-            self.observer.get_or_insert_with(|| Observer::new(now)).observe(problems, now);
+            let observer = self.observer.get_or_insert_with(|| Observer::new(now));
+            if let Some(since) = self.absent_since.take() {
+                observer.resume(now.since(since), now);
+            }
+            observer.observe(problems, now);
         } else {
-            self.observer = None;
+            self.absent_since.get_or_insert(now);
         }
         let outlook = Outlook {
-            observer: self.observer.as_ref(),
+            observer: self.observer.as_ref().filter(|_| leads),
             has_leader,
             is_leaderless: self
                 .leaderless_since

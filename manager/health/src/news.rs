@@ -15,6 +15,9 @@ const CALM: Duration = Duration::from_secs(15);
 const EASED: Duration = Duration::from_secs(90);
 /// Time for which a problem that was told must be worse.
 const WORSE: Duration = Duration::from_secs(10);
+/// Time for which a manager that has lost the lead remembers its problems. Two others may each lead
+/// meanwhile for too short a time to tell them.
+const MEMORY: Duration = Duration::from_secs(90);
 /// The open problems must fit into one entry of the log.
 const OPEN_MAX: usize = 1_000;
 
@@ -34,6 +37,7 @@ pub struct Item {
 
 /// The recent problems, by their keys.
 pub struct Observer {
+    /// When this manager last took the lead.
     began: Time,
     seen: BTreeMap<String, Seen>,
 }
@@ -116,6 +120,22 @@ fn item(key: &str, number: u64, text: String) -> Item {
 impl Observer {
     pub fn new(now: Time) -> Self {
         Self { began: now, seen: BTreeMap::new() }
+    }
+
+    /// Continues after an `absence` from the lead, so that frequent elections cannot hold an alert back.
+    ///
+    /// The absence does not count towards the age of a problem: just after each election, healthy nodes
+    /// may be unheard.
+    pub fn resume(&mut self, absence: Duration, now: Time) {
+        self.began = now;
+        if absence >= MEMORY {
+            self.seen.clear();
+        }
+        for seen in self.seen.values_mut() {
+            seen.since = seen.since + absence;
+            seen.level_since = seen.level_since + absence;
+            seen.last = seen.last + absence;
+        }
     }
 
     pub fn observe(&mut self, problems: Vec<Problem>, now: Time) {
@@ -214,6 +234,8 @@ impl Observer {
 
 #[cfg(test)]
 mod tests {
+    use std::ops::Range;
+
     use Severity::{Critical, Note, Unknown, Warning};
 
     use super::*;
@@ -284,6 +306,36 @@ mod tests {
             _ => &[],
         });
         assert_eq!(told, ["200 +a critical", "205 -a critical"]);
+    }
+
+    /// Returns the first second at which a problem is due, for a manager that leads for 20 s of each
+    /// `period`, and sees the problem in the seconds `visible` of each term.
+    fn due_with_elections(period: u64, visible: Range<u64>) -> Option<u64> {
+        const TERM: u64 = 20;
+        let mut observer = Observer::new(Time(0));
+        let problem = Subject::new("node", "a").problem("a", Warning, String::new(), String::new());
+        (0..1000).step_by(5).filter(|second| second % period < TERM).find(|second| {
+            let now = Time(second * 1000);
+            if second % period == 0 {
+                observer.resume(Duration::from_secs(period - TERM), now);
+            }
+            let is_visible = visible.contains(&(second % period));
+            observer.observe(Vec::from_iter(is_visible.then(|| problem.clone())), now);
+            !observer.due(&BTreeMap::new(), now).is_empty()
+        })
+    }
+
+    #[test]
+    fn short_terms_add_up_to_the_age_of_a_problem() {
+        assert_eq!(due_with_elections(25, 0..20), Some(35));
+        assert_eq!(due_with_elections(60, 0..20), Some(70));
+        assert_eq!(due_with_elections(60, 5..20), Some(75));
+        assert_eq!(due_with_elections(200, 0..20), None);
+    }
+
+    #[test]
+    fn problem_of_the_first_look_of_each_term_is_silent() {
+        assert_eq!(due_with_elections(60, 0..5), None);
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Incidents and harmless days, as a visitor and a webhook see them.
 
 mod cures;
+mod elections;
 mod harmless;
 mod nodes;
 mod releases;
