@@ -196,7 +196,8 @@ fn one_off_task(site: &Site) {
     let argv = manager.weft_argv(&["service", "run", "shop_subject", "--", "httpd", "-f"]);
     let mut command = manager.command(&Vec::from_iter(argv.iter().map(String::as_str)));
     let mut console = command.stdin(Stdio::null()).spawn().expect("the program runs");
-    eventually("the command runs", TIMEOUT, || site.lab.host(2).cli("ps").has("shop_subject-run"));
+    let running = || site.lab.host(2).cli("ps --filter status=running");
+    eventually("the command runs", TIMEOUT, || running().has("shop_subject-run"));
     site.close();
     let job = site.admin("service ls -q -f name=shop_subject-run").ok();
     site.admin(&format!("service rm {job}")).ok();

@@ -87,11 +87,12 @@ fn one_off_command_counts_as_its_service_and_ends_with_its_client() {
     let mut client =
         host.command(&["sh", "-c", &format!("echo $$ >{pid}; exec {run} -i s_web -- sleep 1000")]);
     let mut client = client.stdin(Stdio::piped()).spawn().unwrap();
-    let running = || lab.host(2).cli("ps --format {{.Command}} --filter name=run");
-    eventually("the command runs", TIMEOUT, || running().has("sleep"));
+    // The container is listed as soon as it is created, which is before its client has attached.
+    let state = || lab.host(2).cli("ps --format {{.State}} --filter name=run");
+    eventually("the command runs", TIMEOUT, || state().is("running"));
     host.sh(&format!("kill -9 $(cat {pid})")).ok();
     client.wait().unwrap();
-    eventually("the command is stopped", TIMEOUT, || running().is(""));
+    eventually("the command is stopped", TIMEOUT, || state().is(""));
     eventually("its job is removed", TIMEOUT * 2, || services().is("s_web"));
 }
 
