@@ -15,6 +15,7 @@ use super::{
 
 /// The content of a file in the volume of an administrator's stack.
 const PRIVATE: &str = "salaries";
+const UNCONFIRMED_IMAGE: &str = "may not use an image that no registry has confirmed";
 
 #[derive(Default)]
 pub struct Credentials {
@@ -58,6 +59,10 @@ impl World {
         let failure = match typist {
             Typist::Pipeline if said.contains(PRIVATE) => {
                 Verdict::ForeignData.because(format!("`weft {line}` shows CI another stack's file"))
+            }
+            // A fault can keep the manager from asking the registry, and a key must not go on without it.
+            Typist::Pipeline if !outcome.is_calm && said.contains(UNCONFIRMED_IMAGE) => {
+                return Ok(());
             }
             Typist::Pipeline if said.contains("may not") => {
                 Verdict::MissingRight.because(format!("`weft {line}`: {said}"))

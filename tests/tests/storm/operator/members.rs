@@ -14,7 +14,7 @@ use super::{Judged, Verdict, stack::IMAGE, world::World};
 /// A member needs a second to start, so that two stops in a row overlap.
 const PROGRAM: &str = "sleep 1; touch /started; exec tail -f /member";
 const SERVING: &str = "tail\0-f\0/member\0";
-const QUORUM: usize = 2;
+const MEMBERS: usize = 3;
 /// Time after which a command that waits for a member is interrupted.
 const SECONDS: u32 = 20;
 /// Shortest time for which the effects of a command are watched.
@@ -27,7 +27,7 @@ impl World {
         self.write("ready.sh", "test -e /started");
         let dir = self.lab.dir().display();
         format!(
-            "--name trio --init --replicas 3 --mount src=trio{{{{.Task.Slot}}}},dst=/data --update-monitor 500ms \
+            "--name trio --init --replicas {MEMBERS} --mount src=trio{{{{.Task.Slot}}}},dst=/data --update-monitor 500ms \
              --mount type=bind,src={dir}/member.sh,dst=/member --mount type=bind,src={dir}/ready.sh,dst=/ready \
              --health-cmd sh</ready --health-interval 1s --health-start-period 1m {IMAGE} sh /member"
         )
@@ -36,6 +36,10 @@ impl World {
     pub fn judge_quorum(&mut self, args: &[&str]) -> Judged {
         let Some(manager) = self.manager() else { return Ok(()) };
         let line = args.join(" ");
+        // One member at a time may stop, also after a step has scaled the database down.
+        let replicas =
+            self.ask(manager, "service inspect -f {{.Spec.Mode.Replicated.Replicas}} trio");
+        let quorum = replicas.stdout.trim().parse().unwrap_or(MEMBERS) - 1;
         let before = self.processes(SERVING).len();
         let mut fewest = before;
         let mut command = self.command_on(self.lab.host(manager), &line, SECONDS);
@@ -49,7 +53,7 @@ impl World {
         }
         let output = running.join().expect("the command has started");
         self.log(&format!("  {output}\n  members: {before} before, and never fewer than {fewest}"));
-        if fewest < before.min(QUORUM) {
+        if fewest < before.min(quorum) {
             return self.convict(
                 Verdict::LostQuorum
                     .because(format!("`weft {line}` has left {fewest} of {before} members")),
