@@ -58,9 +58,7 @@ pub(crate) fn notices(state: &State, spec: &ServiceSpec) -> Vec<String> {
 
 /// Returns whether two twins could be the two names of one service in a stack.
 fn could_be_renamed(spec: &ServiceSpec, other: &ServiceSpec) -> bool {
-    stack::name(&other.labels) == stack::name(&spec.labels)
-        && other.container.env == spec.container.env
-        && other.ports == spec.ports
+    stack::name(&other.labels) == stack::name(&spec.labels) && other.ports == spec.ports
 }
 
 fn of<'a>(

@@ -17,6 +17,8 @@ services:
     );
     sh(&lab, &format!("weft compose up; {RENAME}")).ok();
     sh(&lab, "weft compose up").refused(1, &["myapp_new would write", "beside myapp_old"]);
+    sh(&lab, r"sed -i 's/base, volumes/base, environment: [V=2], volumes/' compose.yaml").ok();
+    sh(&lab, "weft compose up").refused(1, &["myapp_new would write", "beside myapp_old"]);
     sh(&lab, "weft compose up --remove-orphans").ok();
     sh(&lab, "weft stack rollback myapp")
         .refused(1, &["myapp_old would write", "beside myapp_new"]);
