@@ -95,12 +95,13 @@ pub(crate) fn fill(
     if tasks.iter().any(|task| fills(state, task) || is_ending(state, task)) {
         return false;
     }
-    // A task on a node that is down may still write to its volume when the node returns.
-    let held = tasks.iter().any(|task| !task.status.state.is_final())
-        && volumes::is_exclusive(state, service, slot);
-    if held && !state.supports(Task::HANDOVER_LEVEL) {
+    // A task on a node that is down may still write its files when the node returns.
+    let may_return = tasks.iter().any(|task| !task.status.state.is_final());
+    let can_hold = state.supports(Task::HANDOVER_LEVEL);
+    if may_return && !can_hold && volumes::is_exclusive(state, service, slot) {
         return false;
     }
+    let held = may_return && can_hold && volumes::overlap::endangers_data(state, service, slot);
     let predecessor = last(state, tasks);
     let start = match predecessor {
         // A stand-in starts at once, because the update waits for it.

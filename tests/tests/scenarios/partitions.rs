@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use weft_tests::{Container, Host, Lab, eventually, stays};
+use weft_tests::{Container, Host, Lab, TIMEOUT, eventually, stays};
 
 /// Maximum time until the tasks of an unreachable node are removed from names.
 const HIDE_AFTER: Duration = Duration::from_secs(3);
@@ -217,4 +217,28 @@ fn services_are_unaffected_when_the_leader_is_disconnected() {
     assert_eq!(running(), before, "a healthy task was replaced");
     lab.heal();
     lab.nodes_ready(5);
+}
+
+#[test]
+fn update_of_a_disconnected_node_starts_no_second_writer() {
+    let lab = Lab::cluster("absent-writer", 1, 1);
+    let host = lab.host(1);
+    let dir = lab.dir().join("db").display().to_string();
+    lab.outside(&format!("mkdir {dir}")).ok();
+    let flags =
+        format!("-e V=first --constraint node.hostname==n2 --mount type=bind,src={dir},dst=/db");
+    let program = "trap 'rmdir /db/lock; exit' TERM; mkdir /db/lock || V=beside; \
+                   echo $V >>/db/starts; sleep 1000 & wait";
+    lab.service("db", &Vec::from_iter(flags.split(' ')), &["sh", "-c", program]);
+    lab.cut(2);
+    eventually("the task has a successor", TIMEOUT, || {
+        host.cli("service ps --format {{.CurrentState}} db").has("Pending")
+    });
+    host.cli("service update --detach --env-add V=alone db").ok();
+    lab.heal();
+    let starts = eventually("the new task starts", TIMEOUT, || {
+        let starts = lab.outside(&format!("cat {dir}/starts")).ok();
+        if starts.lines().count() < 2 { Err(starts) } else { Ok(starts) }
+    });
+    assert_eq!(starts, "first\nalone");
 }

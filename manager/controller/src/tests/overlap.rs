@@ -1,6 +1,6 @@
-//! Tests of `start-first` with volumes that are never bound.
+//! Tests of the order of updates with data that is never bound to a node.
 
-use weft_model::spec::{Mount, SHARED_LABEL, VolumeScope};
+use weft_model::spec::{Access, Mount, SHARED_LABEL, VolumeScope};
 
 use super::{volumes::volume, *};
 use crate::volumes::notices;
@@ -70,4 +70,39 @@ fn cluster_of_an_earlier_version_keeps_its_order_and_warns() {
     let (running, notices) = update(world, Mode::Global, with("plain"));
     assert_eq!(running, 2);
     assert!(notices.contains("two tasks of web write volume data"), "{notices}");
+}
+
+#[test]
+fn update_while_the_node_is_down_stays_stop_first() {
+    let path = Mount::Bind {
+        source: "/srv/db".into(),
+        target: "/data".into(),
+        access: Access::ReadWrite,
+        missing: Default::default(),
+        propagation: Default::default(),
+    };
+    for mount in [path, with("bind"), with("nfs"), with("cache"), with("plain")] {
+        let mut world = World::running(1, 1, |spec| spec.container.mounts.push(mount.clone()));
+        world.set_node(1, NodeState::Down);
+        world.settle();
+        world.update(|spec| spec.force_update += 1);
+        world.settle();
+        world.set_node(1, NodeState::Ready);
+        for _ in 0..10 {
+            world.run_controllers();
+            world.run_workers();
+            let running = world.state.tasks().filter(|it| it.status.state == TaskState::Running);
+            assert!(running.count() <= 1, "{mount:?}: {}", world.outline());
+        }
+        world.finish();
+        assert_eq!(world.outline(), "1:new@n1", "{mount:?}");
+    }
+}
+
+#[test]
+fn held_successor_starts_on_another_node_while_the_first_is_down() {
+    let mut world = World::running(2, 1, |spec| spec.container.mounts.push(with("nfs")));
+    world.set_node(1, NodeState::Down);
+    world.settle();
+    assert!(world.live().iter().any(|task| task.node == Some(node_id(2)) && task.is_ready()));
 }

@@ -7,12 +7,27 @@ use weft_model::{
 };
 
 use super::{is_exclusive, is_shared, kinds};
-use crate::templates;
+use crate::{
+    host_paths::{paths, written},
+    templates,
+};
 
 /// Returns whether the task of a slot must end before its successor starts.
 pub(crate) fn is_refused(state: &State, service: &Service, slot: Slot) -> bool {
     is_exclusive(state, service, slot)
         || (unbound_volume(state, service).is_some() && state.prevents_second_writers())
+}
+
+/// Returns whether the task of a slot and its successor could write the same files, although the service
+/// has not asked for both to run.
+pub(crate) fn endangers_data(state: &State, service: &Service, slot: Slot) -> bool {
+    let container = &service.spec.container;
+    let writes_volume = container.mounts.iter().any(|mount| {
+        matches!(mount, Mount::Volume { name, access: Access::ReadWrite, .. } if !name.is_empty())
+    });
+    let writes = writes_volume || written(&paths(container)).next().is_some();
+    is_refused(state, service, slot)
+        || (writes && service.update_config().order == UpdateOrder::StopFirst)
 }
 
 /// Returns a notice if a service asks for `start-first`, and both tasks would write one volume.
