@@ -5,7 +5,7 @@ source "$(dirname "$0")/common.sh"
 
 worker() { DOCKER_HOST=$LAST_HOST docker "$@"; }
 # The end of an update changes the version of the service, on which the next command depends.
-updated() { eventually prints completed docker service inspect -f '{{.UpdateStatus.State}}' app_web; }
+update_is() { eventually prints "$1" docker service inspect -f '{{.UpdateStatus.State}}' app_web; }
 tasks() { docker service ps -qf desired-state=running app_web; }
 
 prints '*docker swarm join --token WFTKN*10.99.0.1:2377*' docker swarm init --advertise-addr 10.99.0.1
@@ -85,11 +85,12 @@ prints "$before *" tasks
 echo second >token
 docker stack deploy -c stack.yml app
 eventually prints second fetch 10.99.0.2:8080/token
-updated
+update_is completed
 docker service update --env-rm PASSWORD app_web
-updated
+update_is completed
 prints '[]' docker service inspect -f '{{.Spec.TaskTemplate.ContainerSpec.Env}}' app_web
 docker service rollback -d app_web
+update_is rollback_completed
 prints '*PASSWORD=hidden*' docker service inspect app_web
 
 docker service create --name job --mode replicated-job --replicas 2 --network host "$IMAGE" true
