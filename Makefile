@@ -75,7 +75,7 @@ docs: ## Generate the references of commands and methods, check the links, and b
 	RECORD=1 $(CARGO) test -q --workspace --bin weft reference_of_commands
 	RECORD=1 $(CARGO) test -q --workspace --test methods
 	$(CARGO) test -q --workspace --test docs
-	@command -v mdbook >/dev/null || $(CARGO) install --quiet --locked --debug mdbook@0.5.2
+	@command -v mdbook >/dev/null || $(CARGO) install --quiet --locked --debug mdbook@0.5.4
 	@deploy/book.py
 
 fix: ## Format, and apply suggestions of the linter

@@ -10,7 +10,7 @@ target=aarch64-unknown-linux-gnu
 if [ ! -d "$(rustc --print target-libdir --target $target)" ]; then
   rustup target add $target >&2 || {
     echo "error: Rust's standard library for $target is missing" >&2
-    echo "hint: micromamba create -p DIR -c conda-forge rust 'rust-std-$target>=1.90', and set CROSS_RUST=DIR" >&2
+    echo "hint: micromamba create -p DIR -c conda-forge rust 'rust-std-$target>=1.100', and set CROSS_RUST=DIR" >&2
     exit 1
   }
 fi

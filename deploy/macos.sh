@@ -15,7 +15,7 @@ tools=$built/$target/tools
 [ -z "${CROSS_RUST:-}" ] || PATH=$CROSS_RUST/bin:$PATH
 [ -d "$(rustc --print target-libdir --target "$target")" ] || rustup target add "$target" >&2 ||
   fail "Rust's standard library for $target is missing" \
-    "micromamba create -p DIR -c conda-forge rust 'rust-std-$target>=1.90', and set CROSS_RUST=DIR"
+    "micromamba create -p DIR -c conda-forge rust 'rust-std-$target>=1.100', and set CROSS_RUST=DIR"
 zig=$built/zig/ziglang
 [ -x "$zig/zig" ] || { python3 -m venv "$built/zig/venv" && "$built/zig/venv/bin/pip" install -q --target "$built/zig" ziglang==0.14.1; } >&2 ||
   fail "cannot install Zig from PyPI" "apt install python3-venv"

@@ -171,13 +171,13 @@ if [ "$what" = lab ] && [ ! -d /proc/sys/net/bridge ]; then
   fi
 fi
 command -v cargo >/dev/null || {
-  echo "error: cargo is missing: install Rust 1.90 or newer" >&2
+  echo "error: cargo is missing: install Rust 1.100 or newer" >&2
   echo "hint: curl https://sh.rustup.rs -sSf | sh" >&2
   exit 1
 }
-# Debug builds of these tools are fast enough, and ready sooner. This release of nextest builds with Rust 1.90.
+# Debug builds of these tools are fast enough, and ready sooner.
 if [ "$what" = lab ] && ! cargo nextest --version >/dev/null 2>&1; then
   echo "installing: cargo-nextest"
-  CARGO_PROFILE_DEV_DEBUG=false cargo install --quiet --locked --debug cargo-nextest@0.9.124
+  CARGO_PROFILE_DEV_DEBUG=false cargo install --quiet --locked --debug cargo-nextest@0.9.155
 fi
 [ "$what" != deb ] || command -v cargo-deb >/dev/null || cargo install --quiet --locked --debug cargo-deb

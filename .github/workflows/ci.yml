@@ -10,16 +10,10 @@ jobs:
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v4
-      - run: rustup default 1.95.0 && rustup component add clippy rustfmt
+      - run: rustup default 1.100.1 && rustup component add clippy rustfmt
       - run: .ci/as-root .ci/run
   advisories:
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v4
       - run: deploy/deny.sh advisories
-  oldest-rust:
-    runs-on: ubuntu-24.04
-    steps:
-      - uses: actions/checkout@v4
-      - run: rustup default 1.90.0
-      - run: make build

@@ -10,7 +10,7 @@ jobs:
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v4
-      - run: rustup default 1.95.0 && rustup component add clippy rustfmt
+      - run: rustup default 1.100.1 && rustup component add clippy rustfmt
       - run: .ci/as-root make dist ARCH='x86_64 aarch64 macos'
       - run: >-
           .ci/as-root make test WEFT_PROGRAM="$PWD/target/dist/weft-x86_64"

@@ -26,5 +26,5 @@ jobs:
         with:
           # Earlier releases are built from their commits.
           fetch-depth: 0
-      - run: rustup default 1.95.0 && rustup component add clippy rustfmt
+      - run: rustup default 1.100.1 && rustup component add clippy rustfmt
       - run: .ci/as-root make soak PART=${{ matrix.part }}

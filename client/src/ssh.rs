@@ -111,7 +111,7 @@ impl Login {
         let configuration = self.configuration().await?;
         let own = value_of(&configuration, "controlpath");
         // ssh's own %C lacks the alias and the proxy, and a shared login checks no host key.
-        let digest = format!("{:x}", Sha256::digest(format!("{self}\n{configuration}")));
+        let digest = hex::encode(Sha256::digest(format!("{self}\n{configuration}")));
         let user = nix::unistd::geteuid().as_raw();
         // TMPDIR may be too long for the address of a socket.
         let home =

@@ -221,6 +221,5 @@ fn restart(node: &Arc<Node>) -> anyhow::Result<()> {
         .into_iter()
         .map(|argument| CString::new(argument).context("an argument with NUL"))
         .collect::<Result<_, _>>()?;
-    nix::unistd::execv(&program, &arguments).context("cannot restart the daemon")?;
-    Ok(())
+    nix::unistd::execv(&program, &arguments).context("cannot restart the daemon")?
 }

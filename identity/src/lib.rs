@@ -95,6 +95,7 @@ pub const ALPN_H2: &[u8] = b"h2";
 
 /// Returns the cryptography provider of the whole program. It is always given explicitly, because
 /// the automatic choice panics if a process has two.
-fn provider() -> Arc<CryptoProvider> {
+#[expect(deprecated, reason = "the other provider, aws-lc-rs, is banned: see deny.toml")]
+pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

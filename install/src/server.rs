@@ -216,7 +216,7 @@ impl Server {
 
     async fn upload_unit(&self) -> Result {
         if self.facts.has_systemd {
-            let words = format!("receive weft.service {:x}", Sha256::digest(UNIT));
+            let words = format!("receive weft.service {}", hex::encode(Sha256::digest(UNIT)));
             self.session.step(&words, UNIT.as_bytes()).await?;
         }
         Ok(())

@@ -7,6 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use digest_io::IoWrapper;
 use sha2::{Digest as _, Sha256};
 use weft_client::{Error, text_file};
 
@@ -121,10 +122,10 @@ impl Source {
         if let Some(file) = self.read.get(&path) {
             return Ok(file.clone());
         }
-        let mut hash = Sha256::new();
+        let mut hash = IoWrapper(Sha256::new());
         let size = fs::File::open(&path).and_then(|mut file| io::copy(&mut file, &mut hash));
         let size = size.map_err(about(&path))?;
-        let file = File { path: path.clone(), size, checksum: format!("{:x}", hash.finalize()) };
+        let file = File { path: path.clone(), size, checksum: hex::encode(hash.0.finalize()) };
         Ok(self.read.entry(path).or_insert(file).clone())
     }
 }

@@ -6,12 +6,10 @@ pub(crate) mod pem;
 pub(crate) mod visit;
 pub(crate) mod webhook;
 
-use std::sync::Arc;
-
-use rustls::{ClientConfig, ConfigBuilder, WantsVerifier, crypto::ring};
+use rustls::{ClientConfig, ConfigBuilder, WantsVerifier};
 
 fn tls_client() -> ConfigBuilder<ClientConfig, WantsVerifier> {
-    ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    ClientConfig::builder_with_provider(weft_identity::provider())
         .with_safe_default_protocol_versions()
         .expect("ring supports the default versions")
 }

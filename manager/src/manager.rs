@@ -260,7 +260,7 @@ impl Manager {
             if let Some(grant) = &mut actor.grant {
                 Arc::make_mut(grant).images = configs
                     .iter()
-                    .map(|config| format!("sha256:{:x}", Sha256::digest(config)))
+                    .map(|config| format!("sha256:{}", hex::encode(Sha256::digest(config))))
                     .collect();
             }
             Arc::new(actor)

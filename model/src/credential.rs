@@ -1,7 +1,7 @@
 //! The list of everything that gives access to the cluster. Listing, the gate, the rotation of the
 //! root and a restore all read it.
 
-use hmac::{Hmac, Mac as _};
+use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::{Digest as _, Sha256};
 
 use crate::{

@@ -138,7 +138,8 @@ fn halves(bytes: &[u8; LENGTH]) -> (u128, u128) {
 fn with_hex<T>(bytes: &[u8], take: impl FnOnce(&str) -> T) -> T {
     // IDs fill most of every log entry and assignment, so avoid one `write!` for each byte.
     let mut text = [0; 2 * LENGTH];
-    for (pair, byte) in text.chunks_exact_mut(2).zip(bytes) {
+    let (pairs, _) = text.as_chunks_mut::<2>();
+    for (pair, byte) in pairs.iter_mut().zip(bytes) {
         pair[0] = b"0123456789abcdef"[usize::from(byte >> 4)];
         pair[1] = b"0123456789abcdef"[usize::from(byte & 15)];
     }
@@ -177,8 +178,9 @@ fn parse_hex(text: &str) -> Result<[u8; LENGTH], InvalidId> {
         values
     };
     let mut bytes = [0; LENGTH];
-    for (byte, pair) in bytes.iter_mut().zip(digits.chunks_exact(2)) {
-        let [high, low] = [pair[0], pair[1]].map(|digit| VALUES[usize::from(digit)]);
+    let (pairs, _) = digits.as_chunks::<2>();
+    for (byte, pair) in bytes.iter_mut().zip(pairs) {
+        let [high, low] = pair.map(|digit| VALUES[usize::from(digit)]);
         if high | low == INVALID {
             return Err(InvalidId);
         }

@@ -62,7 +62,7 @@ async fn add(client: &Client, args: FaultAddArgs, context: &mut Context<'_>) -> 
     let end = (context.now)()
         .saturating_add(left)
         .map_err(|error| CliError::refused("fault add", error))?;
-    let end = end.to_zoned(TimeZone::system()).strftime("%H:%M:%S");
+    let end = end.to_zoned_datetime(TimeZone::system()).strftime("%H:%M:%S");
     let count = fault.nodes.iter().filter(|node| node.active).count();
     let nodes = if count == 1 { "node" } else { "nodes" };
     context.line(&format!("{} is active on {count} {nodes} until {end}.", fault.id))

@@ -2,7 +2,6 @@
 //! addresses that this takes.
 
 use std::{
-    convert::Infallible,
     net::{IpAddr, SocketAddr},
     time::Duration,
 };
@@ -210,7 +209,7 @@ pub(super) fn other_path(
 }
 
 /// Writes `nonce` to each connection, by which the manager recognizes this machine.
-async fn answer_with(listener: &TcpListener, nonce: [u8; 16]) -> Infallible {
+async fn answer_with(listener: &TcpListener, nonce: [u8; 16]) -> ! {
     loop {
         match listener.accept().await {
             // The manager reports a connection that has failed.

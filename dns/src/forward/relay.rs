@@ -94,8 +94,9 @@ impl Relay {
         let mut out = Vec::with_capacity(end + opt);
         out.extend_from_slice(&self.bytes[..end]);
         let counts = [external.id, flags, 1, answers as u16, authority as u16, 0];
-        for (field, count) in out.chunks_exact_mut(2).zip(counts) {
-            field.copy_from_slice(&count.to_be_bytes());
+        let (fields, _) = out.as_chunks_mut();
+        for (field, count) in fields.iter_mut().zip(counts) {
+            *field = count.to_be_bytes();
         }
         out[question].copy_from_slice(&external.question);
         for &RecordPosition { ttl_at: at, .. } in records {

@@ -126,7 +126,7 @@ pub fn good(query: &Message, ttl: u32, addresses: &[[u8; 4]]) -> Message {
 pub fn large(query: &Message) -> Vec<u8> {
     let mut reply = good(query, 60, &[]);
     for at in 0..15 {
-        let text = TXT::new(vec![format!("{at}").repeat(100)]);
+        let text = TXT::try_new([format!("{at}").repeat(100).into_bytes()].into_iter()).unwrap();
         let name = query.queries[0].name().clone();
         reply.add_answer(Record::from_rdata(name, 60, RData::TXT(text)));
     }

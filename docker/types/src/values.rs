@@ -316,7 +316,7 @@ pub fn address_pool(text: &str) -> Result<AddressPool, String> {
 /// Parses `HOST:PORT`; the default port is 2377.
 pub fn host_port(text: &str) -> Result<String, String> {
     const DEFAULT_PORT: u16 = 2377;
-    let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
+    let bare = text.strip_circumfix('[', ']').unwrap_or(text);
     if let Ok(ip) = bare.parse::<IpAddr>() {
         return Ok(std::net::SocketAddr::new(ip, DEFAULT_PORT).to_string());
     }
@@ -331,7 +331,7 @@ pub fn host_port(text: &str) -> Result<String, String> {
     if host.is_empty() || host.contains(|c: char| c.is_whitespace() || c == '/') {
         return Err("expected HOST:PORT".into());
     }
-    let inside = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+    let inside = host.strip_circumfix('[', ']');
     if host.contains([':', '[', ']']) && inside.is_none_or(|ip| address6(ip).is_err()) {
         return Err("enclose IPv6 addresses in brackets: [ADDRESS]:PORT".into());
     }
@@ -401,7 +401,7 @@ pub fn since(text: &str) -> Result<Since, String> {
 /// Parses a date with an optional time and zone; `zone` is the default zone.
 fn time_in(text: &str, zone: &TimeZone) -> Option<Timestamp> {
     const DATE: usize = "2026-01-02".len();
-    let civil = || text.parse::<civil::DateTime>().ok()?.to_zoned(zone.clone()).ok();
+    let civil = || text.parse::<civil::DateTime>().ok()?.to_zoned_datetime(zone.clone()).ok();
     // Docker accepts a zone directly after the date.
     let midnight = || {
         let (date, zone) = text.split_at_checked(DATE)?;

@@ -29,7 +29,7 @@ impl Proxies {
             .https(address("HTTPS_PROXY"));
         let exceptions = read("NO_PROXY").to_lowercase();
         let exceptions = exceptions.split(',').map(|entry| entry.trim().to_owned()).collect();
-        Proxies { matcher: Arc::new(matcher.build()), exceptions }
+        Proxies { matcher: Arc::new(matcher.build_lossy()), exceptions }
     }
 
     pub(super) fn find(&self, to: &Uri) -> Option<Intercept> {

@@ -10,9 +10,14 @@ use rustls::{
     pki_types::{AlgorithmIdentifier, InvalidSignature, SignatureVerificationAlgorithm, alg_id},
 };
 
+#[expect(deprecated, reason = "the other provider, aws-lc-rs, is banned: see deny.toml")]
+pub(super) fn provider() -> rustls::crypto::CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}
+
 /// The algorithms of `ring`, followed by those of this module.
 pub(super) static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> = LazyLock::new(|| {
-    let ring = rustls::crypto::ring::default_provider().signature_verification_algorithms;
+    let ring = provider().signature_verification_algorithms;
     let all = [ring.all, WITH_SHA512, WITH_OTHERS].concat();
     let mapping = [ring.mapping, &[(SignatureScheme::ECDSA_NISTP521_SHA512, WITH_SHA512)]].concat();
     WebPkiSupportedAlgorithms { all: all.leak(), mapping: mapping.leak() }

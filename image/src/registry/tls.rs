@@ -19,7 +19,11 @@ use rustls::{
     server::ParsedCertificate,
 };
 
-use super::{Error, error::OldVersion, signature::ALGORITHMS};
+use super::{
+    Error,
+    error::OldVersion,
+    signature::{ALGORITHMS, provider},
+};
 
 /// Returns the certificate authorities that this machine trusts.
 #[cfg(target_os = "linux")]
@@ -46,8 +50,7 @@ pub(super) fn settings(
     directories: &[PathBuf],
     system: Option<&RootCertStore>,
 ) -> Result<ClientConfig, Error> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let builder = ClientConfig::builder_with_provider(provider)
+    let builder = ClientConfig::builder_with_provider(Arc::new(provider()))
         .with_safe_default_protocol_versions()
         .map_err(|error| Error::Settings(error.to_string()))?;
     let mut own = HostCertificates::default();

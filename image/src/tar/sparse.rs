@@ -31,7 +31,8 @@ impl Sparse {
         let (first, mut more, length) = header.gnu_sparse()?;
         let mut numbers = Vec::new();
         let mut add = |map: &[u8]| -> Result<(), Error> {
-            for entry in map.chunks_exact(24).filter(|entry| entry[0] != 0) {
+            let (entries, _) = map.as_chunks::<24>();
+            for entry in entries.iter().filter(|entry| entry[0] != 0) {
                 numbers.push(unsigned(&entry[..12], "sparse map")?);
                 numbers.push(unsigned(&entry[12..], "sparse map")?);
             }

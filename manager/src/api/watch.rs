@@ -77,7 +77,7 @@ impl WatchService for Api {
                 Some(Caller::User(user)) => Some(Arc::clone(user)),
                 _ => None,
             },
-            resumed_for: Some(request.service.clone()).filter(|_| request.from_revision > 0),
+            resumed_for: (request.from_revision > 0).then(|| request.service.clone()),
         };
         if watching.seen == 0 {
             watching.list();

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use rustls::{
-    crypto::ring,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
     sign::CertifiedKey,
 };
@@ -101,7 +100,7 @@ impl Leaf {
             PemError::NoKey => "has no unencrypted private key in PEM format".to_owned(),
             other => other.to_string(),
         })?;
-        CertifiedKey::from_der(chain, key, &ring::default_provider()).map_err(|it| match it {
+        CertifiedKey::from_der(chain, key, &weft_identity::provider()).map_err(|it| match it {
             rustls::Error::InconsistentKeys(_) => {
                 "has a key that does not belong to its first certificate".to_owned()
             }

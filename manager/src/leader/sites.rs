@@ -17,11 +17,12 @@ pub(super) async fn run(core: Arc<Core>) {
         .memory()
         .sites
         .extend(reported.iter().map(|(name, text)| (name.clone(), Site::inherited(text))));
-    for round in 0.. {
+    let mut inherited_rounds = INHERITED_ROUNDS;
+    loop {
         let began = Instant::now();
         core.read_requests().await;
         core.probe_routes(|_, name| {
-            round < INHERITED_ROUNDS && reported.contains_key(name)
+            inherited_rounds > 0 && reported.contains_key(name)
                 || core
                     .health
                     .memory()
@@ -30,6 +31,7 @@ pub(super) async fn run(core: Arc<Core>) {
                     .is_some_and(|site| site.needs_probe(core.clock.now()))
         })
         .await;
+        inherited_rounds = inherited_rounds.saturating_sub(1);
         sleep_until(began + INTERVAL).await;
     }
 }

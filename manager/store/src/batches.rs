@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::stream::{BoxStream, FuturesUnordered, StreamExt as _};
 use openraft::error::{ClientWriteError, Fatal, ForwardReason, RaftError};
-use openraft::raft::{WriteResponse, WriteResult};
+use openraft::raft::{WriteOption, WriteResponse, WriteResult};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep_until};
 
@@ -89,7 +89,7 @@ async fn run<M: Machine>(
         let batch = first.take().into_iter().chain(std::iter::from_fn(|| queue.try_recv().ok()));
         let (proposals, callers): (Vec<_>, Vec<_>) =
             batch.map(|queued| (queued.proposal, queued.caller)).unzip();
-        match raft.client_write_many(proposals).await {
+        match raft.client_write_many(proposals, WriteOption::default()).await {
             Ok(results) => in_flight.push(answer(callers, results, leadership.clone())),
             Err(fatal) => callers.into_iter().for_each(|caller| {
                 let _ = caller.send(Err(WriteError::Raft(RaftError::Fatal(fatal.clone()))));

@@ -120,9 +120,9 @@ pub(crate) fn initialize(
 ) -> MemberError {
     match error {
         RaftError::APIError(InitializeError::NotAllowed(_)) => MemberError::AlreadyInitialized,
-        RaftError::APIError(error @ InitializeError::NotInMembers(_)) => {
-            MemberError::Invalid { reason: error.to_string() }
-        }
+        RaftError::APIError(
+            error @ (InitializeError::NotInMembers(_) | InitializeError::InvalidMembership(_)),
+        ) => MemberError::Invalid { reason: error.to_string() },
         RaftError::Fatal(error) => {
             lead.dead(&error).map_or(MemberError::Closed, MemberError::Fatal)
         }

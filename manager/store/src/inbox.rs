@@ -4,7 +4,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use openraft::EntryPayload;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::async_runtime::WatchReceiver;
+use openraft::raft::{AppendEntriesRequest, VoteRequest};
 use tokio::time::Instant;
 
 use crate::Machine;
@@ -17,7 +18,7 @@ use crate::fence::Refusal;
 use crate::files::Files;
 use crate::identity;
 use crate::machine::{Raft, View};
-use crate::message::{Answer, Body, Request, Response, SnapshotPiece};
+use crate::message::{Answer, Appended, Ballot, Body, Request, Response, SnapshotPiece};
 use crate::snapshot;
 use crate::types::{Snapshot, TypeConfig};
 
@@ -82,22 +83,28 @@ impl<M: Machine> Inbox<M> {
                 if new.any(|entry| !matches!(entry.payload, EntryPayload::Blank)) {
                     self.check_room(0)?;
                 }
-                let appended = raft.append_entries(rpc).await.map_err(stopped)?;
-                if !matches!(appended, AppendEntriesResponse::HigherVote(_)) {
+                let appended = Appended::from(raft.append_entries(rpc).await.map_err(stopped)?);
+                if !matches!(appended, Appended::HigherVote(_)) {
                     self.context.follows(request.from);
                 }
                 Ok(Answer::Append(appended))
             }
-            Body::Vote(rpc) => {
+            Body::Vote(ballot) => {
                 self.context.lag().postpone_election(Instant::now());
-                raft.vote(rpc).await.map(Answer::Vote).map_err(stopped)
+                raft.vote(self.vote_request(ballot)).await.map(Answer::Vote).map_err(stopped)
             }
-            Body::PreVote(rpc) => raft.pre_vote(rpc).await.map(Answer::Vote).map_err(stopped),
+            Body::PreVote(ballot) => {
+                raft.pre_vote(self.vote_request(ballot)).await.map(Answer::Vote).map_err(stopped)
+            }
             Body::Transfer(rpc) => {
                 raft.handle_transfer_leader(rpc).await.map(Answer::Transfer).map_err(stopped)
             }
             Body::Snapshot(piece) => self.take_piece(request.from, piece).await,
         }
+    }
+
+    fn vote_request(&self, ballot: Ballot) -> VoteRequest<TypeConfig> {
+        ballot.into_request(self.raft.server_metrics().borrow_watched().vote)
     }
 
     /// Refuses data that would not fit on the disk: `bytes`, or anything once the reserve is nearly

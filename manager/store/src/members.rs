@@ -86,6 +86,13 @@ impl<M: Machine> Store<M> {
         self.change(ChangeMembers::RemoveVoters([number].into()), true).await
     }
 
+    /// Removes the votes of all other managers. For tests: unlike a change of one voter, it takes
+    /// two entries, as every change does under a leader of an earlier release.
+    #[doc(hidden)]
+    pub async fn demote_others(&self) -> Result<(), MemberError> {
+        self.change(ChangeMembers::ReplaceAllVoters([self.node.config.number].into()), true).await
+    }
+
     /// Removes a manager. Its number must never be reused. Leader only; a leader that removes
     /// itself hands over its leadership.
     pub async fn remove(&self, number: u64) -> Result<(), MemberError> {

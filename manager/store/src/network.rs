@@ -14,8 +14,8 @@ use openraft::network::{
     RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential,
 };
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use rand::RngExt;
 use tokio::time::Instant;
@@ -208,15 +208,19 @@ impl<T: Transport> RaftNetworkV2<TypeConfig> for Client<T> {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
-    ) -> Sent<AppendEntriesResponse<TypeConfig>> {
+    ) -> Sent<AppendResult<TypeConfig>> {
         let action = RPCTypes::AppendEntries;
         let lag = self.context.lag().get(Instant::now());
         let deadline = (SHORT_DEADLINE + lag + self.backoff).min(LONG_DEADLINE);
+        let previous = rpc.prev_log_id;
+        let last = rpc.last_log_id();
         let answer = self.call(Body::Append(rpc), deadline).await;
         let is_late = matches!(answer, Err(CallError::Transport(TransportError::Timeout { .. })));
         self.backoff = if is_late { deadline } else { Duration::ZERO };
         match answer {
-            Ok(Answer::Append(response)) => Ok(response),
+            Ok(Answer::Append(appended)) => {
+                appended.into_result(previous, last).ok_or_else(|| self.wrong(action))
+            }
             Ok(Answer::Vote(_) | Answer::Transfer(_) | Answer::Piece | Answer::Snapshot { .. }) => {
                 Err(self.wrong(action))
             }
@@ -228,7 +232,7 @@ impl<T: Transport> RaftNetworkV2<TypeConfig> for Client<T> {
         &'s mut self,
         requests: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Sent<BoxStream<'s, Sent<StreamAppendResult<TypeConfig>>>>>
+    ) -> BoxFuture<'s, Sent<BoxStream<'s, Sent<AppendResult<TypeConfig>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
@@ -250,7 +254,7 @@ impl<T: Transport> RaftNetworkV2<TypeConfig> for Client<T> {
         rpc: VoteRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Sent<VoteResponse<TypeConfig>> {
-        self.ballot(Body::Vote(rpc)).await
+        self.ballot(Body::Vote(rpc.into())).await
     }
 
     async fn pre_vote(
@@ -258,7 +262,7 @@ impl<T: Transport> RaftNetworkV2<TypeConfig> for Client<T> {
         rpc: VoteRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Sent<VoteResponse<TypeConfig>> {
-        self.ballot(Body::PreVote(rpc)).await
+        self.ballot(Body::PreVote(rpc.into())).await
     }
 
     async fn full_snapshot(

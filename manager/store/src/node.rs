@@ -155,11 +155,7 @@ fn options(config: &StoreConfig) -> Result<Config, OpenError> {
         enable_pre_vote: Some(true),
         // Enabled once the membership has this store.
         enable_elect: false,
-        // The library would let a restarted leader continue in its old term. But its log may be
-        // shorter than what it has committed: a majority of other managers is enough for that, and
-        // its own last entries may have been lost before their sync. It would then write other
-        // entries to the same indexes in the same term, which nobody could tell apart. Found by
-        // simulation (seed 100).
+        // A restarted leader would stand for election at once, also where `enable_elect` forbids it.
         enable_leader_restore: Some(false),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(config.limits.snapshot_after),
         max_in_snapshot_log_to_keep: config.limits.keep,

@@ -78,7 +78,7 @@ impl AsyncRuntime for SeededTokio {
         duration: Duration,
         future: F,
     ) -> Self::Timeout<R, F> {
-        // Messages have their own timeouts; the library's are too short between distant sites.
+        // Messages have their own timeouts. Between distant sites, the library would report each as late.
         TokioRuntime::timeout(duration.max(LONG_DEADLINE + SHORT_DEADLINE), future)
     }
 

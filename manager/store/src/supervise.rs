@@ -189,7 +189,7 @@ fn role(state: ServerState) -> Role {
 
 /// Signals a failure of the engine.
 async fn watch_health<M: Machine>(raft: Raft<M>, signals: Arc<Signals>) {
-    // These metrics close with the engine, and unlike the others do not change with every entry.
+    // These metrics close with the engine, and change less often than the others.
     let mut server = raft.server_metrics();
     while server.changed().await.is_ok() {}
     let state = raft.metrics().borrow_watched().running_state.clone();

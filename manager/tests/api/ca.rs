@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, IsCa, KeyPair, KeyUsagePurpose,
-    PKCS_ECDSA_P384_SHA384, PKCS_ED25519,
+    PKCS_ECDSA_P256_SHA256, PKCS_ECDSA_P384_SHA384, PKCS_ED25519,
 };
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateSigningRequestDer, ServerName, UnixTime};
@@ -61,7 +61,7 @@ fn csr_with_claims(key: &KeyPair) -> Vec<u8> {
 #[test]
 fn the_authority_decides_the_subject() {
     let authority = authority();
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap();
     let csr = csr_with_claims(&key);
     let issued = authority.sign_csr(&csr, &worker(), DAY, now()).unwrap();
     assert_eq!(issued.peer.role, Role::Worker);

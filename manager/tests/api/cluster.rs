@@ -133,8 +133,8 @@ async fn the_leader_completes_an_interrupted_change_of_the_voters() {
     until("the last vote", || store.status().settled).await;
     let before = store.status().last_log;
     // The caller writes the second of the two entries, so dropping the call leaves the first.
-    assert!(futures::FutureExt::now_or_never(store.demote(nodes[2].number)).is_none());
-    until("the demotion to complete, and the manager to get its vote back", || {
+    assert!(futures::FutureExt::now_or_never(store.demote_others()).is_none());
+    until("the demotion to complete, and the managers to get their votes back", || {
         let status = store.status();
         status.last_log >= before + 4 && status.settled && status.voters.len() == 3
     })

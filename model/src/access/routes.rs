@@ -33,11 +33,8 @@ fn covers(outer: &Route, inner: &Route) -> bool {
 
 /// Returns the name under which `other` leads to pages of `guarded`, if both have one service.
 fn same_pages(guarded: &Route, other: &Route) -> Option<Route> {
-    let inner = if covers(other, guarded) {
-        guarded
-    } else {
-        Some(other).filter(|_| covers(guarded, other))?
-    };
+    let inner =
+        if covers(other, guarded) { guarded } else { covers(guarded, other).then_some(other)? };
     (guarded.port == other.port && other.redirect.is_empty())
         .then(|| Route { path: inner.path.clone(), ..other.clone() })
 }

@@ -64,7 +64,7 @@ impl Schedule {
     /// Formats a time in the schedule's zone: `2026-12-27 03:00 CET`.
     pub fn local(&self, time: Time) -> String {
         let zone = self.zone().unwrap_or(TimeZone::UTC);
-        let time = timestamp(time).unwrap_or(Timestamp::MAX).to_zoned(zone);
+        let time = timestamp(time).unwrap_or(Timestamp::MAX).to_zoned_datetime(zone);
         time.strftime("%Y-%m-%d %H:%M %Z").to_string()
     }
 

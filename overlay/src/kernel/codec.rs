@@ -14,6 +14,11 @@ use super::uapi::{NLA_F_NESTED, NLA_TYPE_MASK, NLM_F_ACK, NLM_F_DUMP, NLM_F_REQU
 /// Length of `struct nlmsghdr`.
 pub(crate) const HEADER: usize = 16;
 
+/// Body of a request that cannot be encoded, such as one with a name of 64 KiB. The kernel refuses
+/// it, and executes the rest of its batch. It would report an empty body as a success
+/// (`rtnetlink_rcv_msg`).
+const UNENCODABLE: [u8; 4] = [0; 4];
+
 fn align(length: usize) -> usize {
     length.next_multiple_of(4)
 }
@@ -53,8 +58,10 @@ impl Message {
     }
 
     fn route(request: &RouteNetlinkMessage, flags: u16) -> Self {
-        let mut body = vec![0; request.buffer_len()];
-        request.emit(&mut body);
+        let mut body = Vec::new();
+        if request.emit(&mut body).is_err() {
+            body = UNENCODABLE.to_vec();
+        }
         Self::new(request.message_type(), NLM_F_REQUEST | flags, &body)
     }
 
@@ -209,6 +216,13 @@ mod tests {
         let inner = attribute(all[0].body, 4, 18).unwrap();
         assert_eq!(get_u32(attribute(inner, 0, 1).unwrap(), 0), Some(7));
         assert_eq!(attribute(inner, 0, 2), Some(&[9u8][..]));
+    }
+
+    #[test]
+    fn unencodable_request_is_not_empty() {
+        let link = rtnetlink::LinkUnspec::new_with_name("x".repeat(1 << 16)).build();
+        let bytes = Message::request(&RouteNetlinkMessage::DelLink(link), 0).finish(1);
+        assert_eq!(messages(&bytes).next().unwrap().body, UNENCODABLE);
     }
 
     #[test]

@@ -63,12 +63,13 @@ impl Network {
         let fd = other.handle.fd().cast_signed();
         let mut peer = LinkUnspec::new_with_name(far).setns_by_fd(fd).build();
         peer.attributes.extend(mac.map(|mac| LinkAttribute::Address(mac.0.into())));
-        let pair = LinkVeth::new(near, far).set_info_data(InfoData::Veth(InfoVeth::Peer(peer)));
+        let pair =
+            LinkVeth::new(near, far).set_info_data(InfoData::Veth(vec![InfoVeth::Peer(peer)]));
         self.send("creating a veth pair", link::creation(pair.build()))?;
         if sysctl::has_ipv6() {
             let ipv6 = AfSpecUnspec::Inet6(vec![AfSpecInet6::AddrGenMode(In6AddrGenMode::None)]);
             let mode = LinkAttribute::AfSpecUnspec(vec![ipv6]);
-            other.change(LinkUnspec::new_with_name(far).append_extra_attribute(mode).build())?;
+            other.change(LinkUnspec::new_with_name(far).append_attribute(mode).build())?;
         }
         other.set_up(far)
     }

@@ -29,8 +29,8 @@ pub fn move_in(source: &str, netns: &NetnsRef, interface: &Interface) -> Result<
     let mut inside = sandbox.enter(&home, Netlink::open)??;
     let index = inside.need(&interface.name)?.index;
     inside
-        .offer_mac(LinkUnspec::new_with_index(index).address(interface.mac.0.to_vec()).build())?;
-    inside.change(LinkUnspec::new_with_index(index).up().build())?;
+        .offer_mac(LinkUnspec::new_with_ifindex(index).address(interface.mac.0.to_vec()).build())?;
+    inside.change(LinkUnspec::new_with_ifindex(index).up().build())?;
     for net in &interface.addresses {
         inside.add_address(index, *net)?;
     }
@@ -65,6 +65,6 @@ fn open_inside(netns: &NetnsRef) -> Result<Netlink, KernelError> {
 }
 
 fn transfer(from: &mut Netlink, old: &str, to: &NetnsHandle, new: &str) -> Result<(), KernelError> {
-    let link = LinkUnspec::new_with_index(from.need(old)?.index);
+    let link = LinkUnspec::new_with_ifindex(from.need(old)?.index);
     from.change(link.setns_by_fd(to.fd().cast_signed()).name(new).build())
 }

@@ -11,8 +11,8 @@ use std::{
 };
 
 use ipnet::IpNet;
+use netlink_packet_core::Emitable as _;
 use netlink_packet_wireguard::WireguardAttribute;
-use rtnetlink::packet_core::Emitable as _;
 use weft_wireguard::PeerStatus;
 
 use super::KernelError;

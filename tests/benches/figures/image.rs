@@ -36,11 +36,9 @@ pub fn release() -> PathBuf {
     path
 }
 
-/// Returns the build directory of the tests, target/debug: this program is
-/// target/debug/deps/figures-HASH.
+/// Returns the build directory of the tests, target/debug.
 pub fn built() -> PathBuf {
-    let own = std::env::current_exe().expect("this program has a path");
-    own.ancestors().nth(2).expect("this program is in target/debug/deps").to_owned()
+    weft_tests::profile_directory()
 }
 
 fn find(tool: &str) -> PathBuf {

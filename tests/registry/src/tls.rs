@@ -12,6 +12,7 @@ pub fn self_signed(params: &rcgen::CertificateParams) -> (String, Arc<rustls::Se
     let key = rcgen::KeyPair::generate().unwrap();
     let made = params.self_signed(&key).unwrap();
     let key = key.serialize_der().try_into().unwrap();
+    #[expect(deprecated, reason = "the other provider, aws-lc-rs, is banned: see deny.toml")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = rustls::ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()

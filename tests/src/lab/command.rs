@@ -140,7 +140,12 @@ pub fn nginx() -> &'static str {
 
 /// Returns the path of a program of this workspace, which is built with the tests.
 pub fn built(name: &str) -> PathBuf {
+    profile_directory().join(name)
+}
+
+/// Returns `target/PROFILE`. Cargo keeps tests and benches in its `build/PACKAGE/HASH/out`.
+pub fn profile_directory() -> PathBuf {
     let own = std::env::current_exe().expect("the program has a path");
-    let deps = own.parent().expect("the program is in a directory");
-    deps.parent().expect("target/PROFILE/deps has a parent").join(name)
+    let build = own.ancestors().find(|directory| directory.ends_with("build"));
+    build.and_then(Path::parent).expect("the program is in target/PROFILE/build").to_owned()
 }

@@ -246,8 +246,9 @@ fn overlay_tests_pass_with_wireguard_in_the_kernel() {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         name.starts_with("kernel-") && path.extension().is_none()
     };
-    let built = fs::read_dir(weft_tests::built("deps")).expect("the build directory");
-    let programs = built.flatten().map(|entry| entry.path()).filter(is_test);
+    let units = fs::read_dir(weft_tests::built("build/weft-overlay")).expect("the build directory");
+    let built = units.flatten().filter_map(|unit| fs::read_dir(unit.path().join("out")).ok());
+    let programs = built.flatten().flatten().map(|entry| entry.path()).filter(is_test);
     let newest = programs.max_by_key(|path| path.metadata().and_then(|it| it.modified()).ok());
     let newest = newest.expect("the test `kernel` of weft-overlay is not built: use --workspace");
     let output =

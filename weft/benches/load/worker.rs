@@ -127,7 +127,8 @@ impl Worker {
     /// Keeps a session open, with the delays of a real worker.
     pub async fn run(mut self) {
         let mut backoff = Backoff::new(BACK_OFF.0, BACK_OFF.1);
-        for turn in self.number as usize.. {
+        let mut turn = self.number as usize;
+        loop {
             let began = Instant::now();
             let ended =
                 self.session(self.cluster.managers[turn % self.cluster.managers.len()]).await;
@@ -138,6 +139,7 @@ impl Worker {
                 backoff.reset();
             }
             sleep(backoff.next_delay().mul_f64(rand::random_range(0.5..1.0))).await;
+            turn += 1;
         }
     }
 

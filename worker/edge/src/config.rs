@@ -5,10 +5,16 @@ use std::{collections::BTreeMap, fmt, net::SocketAddr, os::unix::fs::MetadataExt
 
 use ipnet::IpNet;
 use rustls::{
+    crypto::CryptoProvider,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
     sign::CertifiedKey,
 };
 use serde::{Deserialize, Serialize};
+
+#[expect(deprecated, reason = "the other provider, aws-lc-rs, is banned: see deny.toml")]
+pub(crate) fn provider() -> CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -89,8 +95,7 @@ impl Certificate {
         let chain = chain.ok().filter(|it| !it.is_empty()).ok_or("no certificate in PEM format")?;
         let key = PrivateKeyDer::from_pem_slice(key)
             .map_err(|_| "no unencrypted private key in PEM format")?;
-        let provider = rustls::crypto::ring::default_provider();
-        CertifiedKey::from_der(chain, key, &provider).map_err(|error| match error {
+        CertifiedKey::from_der(chain, key, &provider()).map_err(|error| match error {
             rustls::Error::InconsistentKeys(_) => {
                 "the key does not belong to the first certificate".to_owned()
             }

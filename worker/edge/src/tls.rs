@@ -28,7 +28,7 @@ pub enum Greeted {
 }
 
 pub fn settings(shared: Arc<Shared>) -> Result<Arc<ServerConfig>, rustls::Error> {
-    let mut settings = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let mut settings = ServerConfig::builder_with_provider(Arc::new(crate::config::provider()))
         .with_safe_default_protocol_versions()?
         .with_no_client_auth()
         .with_cert_resolver(Arc::new(Certificates(shared)));

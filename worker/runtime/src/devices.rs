@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io;
-use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use libcontainer::oci_spec::runtime::{LinuxDevice, LinuxDeviceType};
@@ -30,25 +30,12 @@ pub(super) struct Device {
 }
 
 impl Device {
-    /// Whether the device must be given as a mount. The runtime library creates devices only below
-    /// /dev. In a user namespace nobody can, and the library binds the host's file of the same path.
+    /// Whether the device must be given as a mount. Only /dev is sure to allow device files.
+    /// In a user namespace nobody can create them, and the runtime library binds the host's file of
+    /// the same path.
     pub(super) fn needs_mount(&self) -> bool {
         !self.path.starts_with(DEV)
             || (weft_image::user_namespace::is_inside() && self.source != self.path)
-    }
-}
-
-/// Corrects the mode of the directories that the runtime library has created for devices, which
-/// anybody could change. Must be called inside the container.
-pub(super) fn protect_directories(devices: &[Device]) {
-    let Ok(dev) = fs::metadata(DEV) else { return };
-    for dir in devices.iter().flat_map(|device| device.path.ancestors().skip(1)) {
-        // A directory on another file system is a mount of the user.
-        let is_open = |meta: fs::Metadata| meta.dev() == dev.dev() && meta.mode() & 0o7777 == 0o777;
-        if fs::symlink_metadata(dir).is_ok_and(is_open) {
-            // Root can always change a directory of its own tmpfs.
-            let _ = fs::set_permissions(dir, fs::Permissions::from_mode(0o755));
-        }
     }
 }
 

@@ -5,7 +5,8 @@
 //! show the container's namespaces are created by a hook that runs in them.
 //!
 //! On all kernels, the hook also makes the mounts that cover devices. The library creates devices
-//! after its mounts, so it would fail on the host's files or replace them.
+//! after its mounts, so it would fail on the host's files or replace them. And the hook makes the
+//! mounts in /proc, most of which the library refuses.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -53,7 +54,9 @@ pub(crate) fn take_over(spec: &mut Spec, layout: &Layout) -> Result<(), Error> {
             covered.push(target.clone());
         }
         let is_namespaced = NAMESPACED.contains(&kind) || target.starts_with(CGROUPS);
-        covered.iter().any(|dir| target.starts_with(dir)) || (is_old_kernel && is_namespaced)
+        let is_in_proc = kind != "proc" && target.starts_with("/proc");
+        let is_covered = covered.iter().any(|dir| target.starts_with(dir));
+        is_covered || is_in_proc || (is_old_kernel && is_namespaced)
     });
     let file = layout.mounts();
     let failed = |error: io::Error| Error::io("cannot write", &file)(error);
@@ -130,8 +133,8 @@ pub(super) fn make(root: &Path, wanted: &Mount) -> io::Result<()> {
     if has("rro") {
         flags |= MsFlags::MS_RDONLY;
     }
-    // The library's parser loses this flag after `rprivate`. Without mount_setattr(2), the mounts
-    // below a read-only one would stay writable, so they are left out.
+    // Without mount_setattr(2), the mounts below a read-only one would stay writable, so they are
+    // left out.
     let is_tree = has("rbind") && !(has("rro") && library_cannot_mount());
     flags.set(MsFlags::MS_REC, is_tree);
     let source = wanted.source().as_deref();
@@ -148,8 +151,7 @@ pub(super) fn make(root: &Path, wanted: &Mount) -> io::Result<()> {
     }
     // The old descriptor refers to the directory below the new mount.
     let target = open(root, wanted.destination())?;
-    let attributes =
-        (flags - MsFlags::MS_REC - PROPAGATION) | MsFlags::MS_BIND | MsFlags::MS_REMOUNT;
+    let attributes = (flags - MsFlags::MS_REC) | MsFlags::MS_BIND | MsFlags::MS_REMOUNT;
     mount(nothing, &by_descriptor(&target), nothing, attributes, nothing)?;
     if is_tree && has("rro") {
         make_tree_read_only(&target)?;
@@ -180,11 +182,6 @@ fn make_tree_read_only(tree: &OwnedFd) -> io::Result<()> {
     };
     Ok(Errno::result(done).map(drop)?)
 }
-
-const PROPAGATION: MsFlags = MsFlags::MS_PRIVATE
-    .union(MsFlags::MS_SHARED)
-    .union(MsFlags::MS_SLAVE)
-    .union(MsFlags::MS_UNBINDABLE);
 
 fn by_descriptor(target: &OwnedFd) -> PathBuf {
     format!("/proc/self/fd/{}", target.as_raw_fd()).into()

@@ -22,7 +22,7 @@ impl TrafficService for Sources {
             .await?
             .map_err(|error| Status::unavailable(error.to_string()))?;
         answer.flows.retain(|it| {
-            let member = Some(&it.destination).filter(|_| it.kind() == v1::FlowKind::Member);
+            let member = (it.kind() == v1::FlowKind::Member).then_some(&it.destination);
             let mut names =
                 [&it.source_stack, &it.destination_stack, &it.source].into_iter().chain(member);
             stack.is_empty() || names.any(|name| name.eq_ignore_ascii_case(&stack))

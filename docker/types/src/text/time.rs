@@ -23,7 +23,8 @@ pub fn rfc3339(time: Option<&ProtoTimestamp>) -> String {
 
 /// Formats a time in the local zone, to the second; empty without one.
 pub fn local(time: Option<&ProtoTimestamp>) -> String {
-    let zoned = time.and_then(timestamp).map(|it| it.to_zoned(jiff::tz::TimeZone::system()));
+    let zoned =
+        time.and_then(timestamp).map(|it| it.to_zoned_datetime(jiff::tz::TimeZone::system()));
     zoned.map(|it| it.strftime("%F %T").to_string()).unwrap_or_default()
 }
 

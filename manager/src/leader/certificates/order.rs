@@ -231,7 +231,8 @@ async fn refusal(order: &mut Order) -> Failure {
 
 /// Returns the key of the order as PEM, and first stores one if it has none.
 async fn private_key(host: &Host) -> Result<String, Failure> {
-    let key = KeyPair::generate()?.serialize_pem().into_bytes().into();
+    let key =
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?.serialize_pem().into_bytes().into();
     host.note(OrderStep::Sign { key }).await?;
     let stored = host.record().order.clone().and_then(|order| order.key);
     Ok(stored.map(|key| key.text()).unwrap_or_default())

@@ -335,7 +335,7 @@ fn value(raw: &RawLink, all: &Indexes, parents: &Indexes, veth: LinkKind) -> Lin
 /// Returns whether a link carries packets. Querying a single link makes the kernel complete a
 /// pending change of its carrier (since Linux 6.8; `linkwatch_sync_dev`).
 pub(crate) fn has_carrier(socket: &mut Socket, index: u32) -> Result<bool, KernelError> {
-    let question = Message::request(&GetLink(LinkUnspec::new_with_index(index).build()), 0);
+    let question = Message::request(&GetLink(LinkUnspec::new_with_ifindex(index).build()), 0);
     let mut state = None;
     socket.ask("link state", question, |message| {
         if message.kind == RTM_NEWLINK {

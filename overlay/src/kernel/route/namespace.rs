@@ -2,7 +2,7 @@
 
 use rtnetlink::packet_route::{
     RouteNetlinkMessage::{GetNsId, NewNsId},
-    nsid::{NsidAttribute, NsidMessage},
+    nsid::{NsIdAttribute, NsIdMessage},
 };
 
 use crate::kernel::KernelError;
@@ -18,10 +18,10 @@ const ANY: u32 = u32::MAX;
 
 /// Returns the ID of a namespace as seen from the socket's; one is assigned if there was none.
 pub(crate) fn id(socket: &mut Socket, netns: &NetnsHandle) -> Result<Option<i32>, KernelError> {
-    let mut message = NsidMessage::default();
-    message.attributes.push(NsidAttribute::Fd(netns.fd()));
+    let mut message = NsIdMessage::default();
+    message.attributes.push(NsIdAttribute::Fd(netns.fd()));
     let ask = Message::request(&GetNsId(message.clone()), 0);
-    message.attributes.push(NsidAttribute::Id(ANY.cast_signed()));
+    message.attributes.push(NsIdAttribute::Id(ANY.cast_signed()));
     let give = Message::request(&NewNsId(message), 0);
     // EEXIST: it already has one.
     socket.request(vec![give]).map_err(|error| KernelError::io("namespace id", &error))?;

@@ -81,9 +81,13 @@ fn leads_out(link: &RawLink) -> bool {
 /// Returns the device and the MTU of the route to one address; `None` without a route, and for
 /// addresses of this host.
 fn lookup(socket: &mut Socket, links: &[RawLink], from: IpAddr, to: IpAddr) -> Option<(u32, u32)> {
+    // The builder accepts a source of the other family, which the kernel may read in part.
+    if from.is_ipv4() != to.is_ipv4() {
+        return None;
+    }
     let bits = if to.is_ipv4() { 32 } else { 128 };
-    let path = RouteMessageBuilder::<IpAddr>::new().destination_prefix(to, bits).ok()?;
-    let question = Message::request(&GetRoute(path.source_prefix(from, bits).ok()?.build()), 0);
+    let path = RouteMessageBuilder::<IpAddr>::new_static().destination_prefix(to, bits);
+    let question = Message::request(&GetRoute(path.source_prefix(from, bits).build()), 0);
     let mut found = None;
     let asked = socket.ask("route lookup", question, |message| {
         if message.kind == RTM_NEWROUTE {

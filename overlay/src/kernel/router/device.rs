@@ -50,8 +50,8 @@ fn create(
         DeviceKind::Tunnel => return Ok(()),
         DeviceKind::Veth | DeviceKind::Host => {
             let peer = LinkUnspec::new_with_name(GUEST_LINK).setns_by_fd(fd).build();
-            let pair =
-                LinkVeth::new(name, GUEST_LINK).set_info_data(InfoData::Veth(InfoVeth::Peer(peer)));
+            let pair = LinkVeth::new(name, GUEST_LINK)
+                .set_info_data(InfoData::Veth(vec![InfoVeth::Peer(peer)]));
             return host.create(pair.address(mac).mtu(mtu).link_group(mark).build());
         }
         DeviceKind::Tap | DeviceKind::Bridge if found.is_some() => {}
@@ -61,7 +61,7 @@ fn create(
             tap.keep()?;
         }
         DeviceKind::Bridge => {
-            host.create(LinkBridge::new(name).address(mac).link_group(mark).build())?;
+            host.create(LinkBridge::new(name).address(mac).link_group(mark).up().build())?;
         }
     }
     // The host gets a copy of broadcasts, and must not answer them.

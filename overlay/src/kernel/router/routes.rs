@@ -14,8 +14,6 @@ const GUEST_TABLE: u32 = 100;
 const LOCAL_TABLE: u32 = libc::RT_TABLE_LOCAL as u32;
 /// Priority of the rules for the host's own connections; before `main`.
 pub(super) const HOST_PRIORITY: u32 = 940;
-/// `FIB_RULE_FIND_SADDR`: an IPv6 rule also matches if its source is the one that would be chosen.
-const FIND_SOURCE: RuleFlags = RuleFlags::from_bits_retain(0x1_0000);
 
 /// Makes the router forward packets for its own addresses to the guest. The calling thread must be
 /// in its namespace.
@@ -45,8 +43,8 @@ fn forward_ipv4(inside: &mut Netlink, address: IpAddr) -> Result<(), KernelError
     set(&format!("ipv4/conf/{GUEST_LINK}/arp_ignore"), "1")?;
     // Other members must not reach the guest's DNS server, which may know further networks.
     let mut others = rule(address, 2, 0);
-    others.header.action = RuleAction::Blackhole;
-    others.attributes.push(RuleAttribute::Iifname(UPLINK.to_owned()));
+    others.header.action = RuleAction::BlackHole;
+    others.attributes.push(RuleAttribute::IifName(UPLINK.to_owned()));
     inside.add_rule(others)
 }
 
@@ -86,7 +84,8 @@ pub(super) fn in_host(host: &mut Netlink, guest: &Guest, table: u32) -> Result<(
 fn own_packets(host: &mut Netlink, source: IpAddr, table: u32) -> Result<(), KernelError> {
     let mut rule = rule(source, HOST_PRIORITY, table);
     rule.header.src_len = IpNet::from(source).prefix_len();
-    rule.header.flags.set(FIND_SOURCE, source.is_ipv6());
-    rule.attributes.extend([RuleAttribute::Source(source), RuleAttribute::Iifname("lo".into())]);
+    // An IPv6 rule then also matches if its source is the one that would be chosen.
+    rule.header.flags.set(RuleFlags::FindSaddr, source.is_ipv6());
+    rule.attributes.extend([RuleAttribute::Source(source), RuleAttribute::IifName("lo".into())]);
     host.add_rule(rule)
 }

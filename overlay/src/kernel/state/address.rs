@@ -78,7 +78,7 @@ pub(crate) fn request(verb: &Verb, index: u32, net: IpNet) -> Message {
     let mut message = AddressMessage::default();
     message.header.family = net.addr().into();
     message.header.prefix_len = net.prefix_len();
-    message.header.flags = AddressHeaderFlags::Nodad;
+    message.header.flags = AddressHeaderFlags::NoDad;
     message.header.index = index;
     message.attributes =
         vec![AddressAttribute::Local(net.addr()), AddressAttribute::Address(net.addr())];

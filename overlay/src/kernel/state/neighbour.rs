@@ -78,7 +78,7 @@ impl<'a> ObjectKind<'a> for &'a Fdb {
         let mut message = entry(AddressFamily::Bridge, index, Some(mac), dst);
         (message.header.state, message.header.flags) = match dst {
             Some(_) => (NeighbourState::Permanent, NeighbourFlags::Own),
-            None => (NeighbourState::Noarp, NeighbourFlags::Controller),
+            None => (NeighbourState::NoArp, NeighbourFlags::Controller),
         };
         Some(verb.request(message, [NewNeighbour, DelNeighbour], mode))
     }

@@ -151,7 +151,7 @@ fn message(rule: &Rule) -> RuleMessage {
     };
     message.header.action = action;
     message.attributes = match &rule.on {
-        RuleMatch::Iif(iif) => vec![RuleAttribute::Iifname(iif.clone())],
+        RuleMatch::Iif(iif) => vec![RuleAttribute::IifName(iif.clone())],
         RuleMatch::Mark((mark, mask)) => {
             vec![RuleAttribute::FwMark(*mark), RuleAttribute::FwMask(*mask)]
         }

@@ -103,8 +103,11 @@ pub async fn tls(
 ) -> io::Result<TlsStream<TcpStream>> {
     let mut roots = rustls::RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(trusted.chain.as_bytes()).unwrap()).unwrap();
-    let mut config =
-        rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+    let mut config = rustls::ClientConfig::builder_with_provider(provider())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_root_certificates(roots)
+        .with_no_client_auth();
     // The others make the hello as long as one with post-quantum keys, which takes several reads.
     config.alpn_protocols = [vec![protocol.into()], vec![vec![b'x'; 250]; 20]].concat();
     let stream = TcpStream::connect("127.0.0.1:443").await?;
@@ -161,4 +164,9 @@ pub async fn until(condition: impl AsyncFn() -> bool) {
         }
     })
     .await;
+}
+
+#[expect(deprecated, reason = "the other provider, aws-lc-rs, is banned: see deny.toml")]
+pub fn provider() -> Arc<rustls::crypto::CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
 }

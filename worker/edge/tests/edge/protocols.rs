@@ -40,7 +40,11 @@ async fn nodes_reach_the_cluster_port_with_their_own_tls() {
     edge.apply().await;
     let chain = vec![PemObject::from_pem_slice(own.chain.as_bytes()).unwrap()];
     let key = PemObject::from_pem_slice(own.key.as_bytes()).unwrap();
-    let config = rustls::ServerConfig::builder().with_no_client_auth().with_single_cert(chain, key);
+    let config = rustls::ServerConfig::builder_with_provider(provider())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth()
+        .with_single_cert(chain, key);
     let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config.unwrap()));
     tokio::spawn(async move {
         let (mut stream, mut line) = (BufReader::new(listener.accept().await?.0), String::new());

@@ -30,9 +30,9 @@ use crate::spec::{is_slave, own_mounts};
 use crate::user::{self, Identity};
 use crate::{
     ContainerConfig, EXIT_NOT_STARTED, Error, Mount, NetNamespace, Ulimit,
-    capabilities::DeviceGuard, cgroup, chain, codec, confinement::Confinement, devices,
-    host_mounts::Trees, layout::Layout, mounts, namespaces, rootfs, secrets,
-    stored::StoredContainer, ulimits, user_namespace, volumes::Volumes,
+    capabilities::DeviceGuard, cgroup, chain, codec, confinement::Confinement, host_mounts::Trees,
+    layout::Layout, mounts, namespaces, rootfs, secrets, stored::StoredContainer, ulimits,
+    user_namespace, volumes::Volumes,
 };
 
 const REPORT_FD: i32 = 3;
@@ -115,18 +115,6 @@ pub(super) fn private_mounts(wanted: &[Mount]) -> Result<(), Error> {
         .map_err(|e| Error::Os { what: "make mounts private", source: e.into() })
 }
 
-/// Returns the mounts that must be made private again because another one is a slave: the library
-/// ignores the propagation of single mounts.
-fn private_targets(all: &[Mount]) -> Vec<String> {
-    let slaves = all.iter().filter(|one| is_slave(one)).map(|one| Path::new(one.target()));
-    let above: std::collections::BTreeSet<_> = slaves.flat_map(Path::ancestors).collect();
-    let targets = all.iter().map(Mount::target);
-    targets
-        .filter(|target| !above.is_empty() && !above.contains(Path::new(target)))
-        .map(str::to_owned)
-        .collect()
-}
-
 /// Sets the kernel settings of the network namespace, which is already the container's.
 fn set_network(config: &ContainerConfig) -> Result<(), Error> {
     if config.network == NetNamespace::Own {
@@ -185,17 +173,16 @@ fn build(
     }
     let has_own_dev =
         !config.spec.mounts.iter().any(|one| Path::new(one.target()) == Path::new("/dev"));
-    let container = ContainerBuilder::new(config.id.to_string(), SyscallType::default())
+    let (container, _) = ContainerBuilder::new(config.id.to_string(), SyscallType::default())
         .with_executor(Exec {
             command,
             cwd: config.cwd().to_owned(),
-            private: private_targets(&config.spec.mounts),
             confinement,
             identity,
             terminal: config.spec.tty,
             ulimits: config.spec.ulimits.clone(),
             trees,
-            own_devices: has_own_dev.then(|| devices::of(config)).transpose().map_err(refused)?,
+            has_own_dev,
         })
         .with_root_path(layout.library())
         .and_then(ContainerBuilder::validate_id)
@@ -221,9 +208,8 @@ struct Exec {
     terminal: bool,
     ulimits: Vec<Ulimit>,
     trees: Trees,
-    private: Vec<String>,
-    /// Additional devices; `None` if /dev is a mount of the user.
-    own_devices: Option<Vec<devices::Device>>,
+    /// False if /dev is a mount of the user.
+    has_own_dev: bool,
 }
 
 impl Executor for Exec {
@@ -264,15 +250,8 @@ impl Exec {
 
     fn become_command(&self) -> Result<Infallible, Refused> {
         die_with_parent();
-        for target in &self.private {
-            let flags = MsFlags::MS_REC | MsFlags::MS_PRIVATE;
-            mount(None::<&str>, target.as_str(), None::<&str>, flags, None::<&str>).map_err(
-                |e| refused(Error::io("cannot set the propagation of", target)(e.into())),
-            )?;
-        }
-        devices::protect_directories(self.own_devices.as_deref().unwrap_or_default());
         if self.terminal {
-            take_terminal(&self.identity, self.own_devices.is_some())?;
+            take_terminal(&self.identity, self.has_own_dev)?;
         }
         self.trees.attach().map_err(refused)?;
         set_limits(&self.ulimits)?;

@@ -60,7 +60,7 @@ impl Shim {
 
     pub(super) fn start_failed(&mut self, code: i32, reason: &str) {
         let Some(starting) = self.starting.take() else { return };
-        let helper = Some(starting.helper).filter(|_| !starting.helper_gone);
+        let helper = (!starting.helper_gone).then_some(starting.helper);
         for pid in helper.into_iter().chain(starting.pid) {
             // SAFETY: the pid is a child of ours that we have not reaped, so it is not reused.
             unsafe { libc::kill(pid, libc::SIGKILL) };

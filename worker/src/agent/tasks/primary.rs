@@ -1,6 +1,6 @@
 //! Runs the check that tells whether a task is the primary of its database.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use tokio::sync::watch;
 use weft_model::{
@@ -31,7 +31,7 @@ pub(super) async fn watch(
     driver: &ContainerDriver,
     mut wanted: watch::Receiver<Option<Arc<Task>>>,
     role: watch::Sender<Role>,
-) -> Infallible {
+) -> ! {
     let mut checker = Checker { driver, passed: None };
     let mut last_test = None;
     loop {
@@ -46,7 +46,7 @@ pub(super) async fn watch(
         let Some(test) = test else {
             checker.passed = None;
             if wanted.changed().await.is_err() {
-                return std::future::pending().await;
+                std::future::pending::<!>().await;
             }
             continue;
         };

@@ -36,7 +36,7 @@ fn process(pid: i32) -> Option<Process> {
     let field = |number: usize| rest.split_whitespace().nth(number - 3)?.parse::<u64>().ok();
     let (parent, tty, cpu, start) = (field(4)?, field(7)?, field(14)? + field(15)?, field(22)?);
     let age = nix::sys::sysinfo::sysinfo().ok()?.uptime().as_secs().saturating_sub(start / TICKS);
-    let now = jiff::Zoned::now();
+    let now = jiff::ZonedDateTime::now();
     let started = now.saturating_sub(Duration::from_secs(age));
     let uid = fs::metadata(format!("/proc/{pid}")).ok()?.uid();
     let (seconds, command) = (cpu / TICKS, read("cmdline")?.replace('\0', " "));

@@ -154,7 +154,18 @@ pub fn text(mut families: Vec<Family>) -> Result<String, fmt::Error> {
     registry.register_collector(Box::new(All(families)));
     let mut written = String::new();
     text::encode(&mut written, &registry)?;
-    Ok(written)
+    Ok(written.lines().map(with_braces).collect())
+}
+
+/// Returns a line with `{}` after the name of a series without labels. The library leaves the braces
+/// out, but earlier releases wrote them, and scripts match them.
+fn with_braces(line: &str) -> String {
+    match line.split_once(' ') {
+        Some((name, value)) if name != "#" && !name.contains('{') => {
+            format!("{name}{{}} {value}\n")
+        }
+        _ => format!("{line}\n"),
+    }
 }
 
 #[derive(Debug)]

@@ -108,7 +108,7 @@ pub(super) async fn is_global(plugin: &Plugin) -> bool {
 fn unrecorded(driver: &str, global: bool, details: &Details) -> Volume {
     let record = Record::of_plugin(driver, global, &Pairs::new(), &Pairs::new());
     let created = details.created_at.parse::<jiff::Timestamp>();
-    let created = created.map_or(SystemTime::UNIX_EPOCH, SystemTime::from);
+    let created = created.and_then(SystemTime::try_from).unwrap_or(SystemTime::UNIX_EPOCH);
     Volume { created, ..record.volume(&details.name, Default::default()) }
 }
 

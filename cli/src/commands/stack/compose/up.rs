@@ -139,7 +139,7 @@ pub(super) async fn prepare(
     deploy::pin_images(client, &mut deployment, before, flags, context).await?;
     images::take_next(&mut deployment.request, before);
     let own = call!(client, WHAT, cluster.info(v1::InfoRequest {}))?;
-    let own = Some(&own).filter(|_| !client.stands_in());
+    let own = (!client.stands_in()).then_some(&own);
     deployment.request.host_node_id = own.map(|own| own.node_id.clone()).unwrap_or_default();
     let is_upgraded = leader::all_nodes_run(client, WHAT, "0.5.0").await?;
     for spec in &mut deployment.request.services {

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use rtnetlink::{
-    LinkBridge, LinkBridgePort, LinkMessageBuilder, LinkUnspec, LinkVeth, LinkVxlan, LinkWireguard,
+    LinkBridge, LinkBridgePort, LinkUnspec, LinkVeth, LinkVxlan, LinkWireguard,
     packet_route::{
         RouteNetlinkMessage::{DelLink, NewLink},
         link::{
@@ -59,9 +59,7 @@ pub(crate) fn described(mut device: LinkMessage, link: &Link, netns: Option<u32>
 fn device(name: &str, link: &Link) -> Option<LinkMessage> {
     Some(match &link.kind {
         // Snooping would drop multicast frames that neighbour discovery needs.
-        LinkKind::Bridge => {
-            LinkMessageBuilder::<LinkBridge>::new(name).mcast_snooping(false).build()
-        }
+        LinkKind::Bridge => LinkBridge::new(name).mcast_snooping(false).build(),
         LinkKind::Vxlan { vni, local, port } => vxlan(name, *vni, Some(*local), *port),
         LinkKind::Tunnelled { vni, port } => vxlan(name, *vni, None, *port),
         LinkKind::WireGuard => LinkWireguard::new(name).build(),
@@ -85,12 +83,12 @@ fn vxlan(name: &str, vni: u32, local: Option<IpAddr>, port: u16) -> LinkMessage 
 
 fn veth(name: &str, peer_name: &str, peer: &Link, netns: Option<u32>) -> LinkMessage {
     let peer = described(LinkUnspec::new_with_name(peer_name).build(), peer, netns);
-    LinkVeth::new(name, peer_name).set_info_data(InfoData::Veth(InfoVeth::Peer(peer))).build()
+    LinkVeth::new(name, peer_name).set_info_data(InfoData::Veth(vec![InfoVeth::Peer(peer)])).build()
 }
 
 /// Returns the request that marks a link as ours.
 pub(crate) fn mark(index: u32, alias: &str) -> Message {
-    change(LinkUnspec::new_with_index(index).link_group(LINK_GROUP).alias(alias).build())
+    change(LinkUnspec::new_with_ifindex(index).link_group(LINK_GROUP).alias(alias).build())
 }
 
 /// Returns the requests that give the link with this index the values of `link`; `master` is the
@@ -98,7 +96,7 @@ pub(crate) fn mark(index: u32, alias: &str) -> Message {
 ///
 /// Two requests, because port flags can only be set on a port, and must be set before it is up.
 pub(crate) fn configure(index: u32, link: &Link, master: u32) -> Vec<Message> {
-    let mut first = LinkUnspec::new_with_index(index);
+    let mut first = LinkUnspec::new_with_ifindex(index);
     if link.kind != LinkKind::Loopback {
         first = first.alias(&link.alias);
         if link.mtu != 0 {
@@ -106,21 +104,21 @@ pub(crate) fn configure(index: u32, link: &Link, master: u32) -> Vec<Message> {
         }
         if link.gso_max != 0 {
             first = first
-                .append_extra_attribute(LinkAttribute::GsoMaxSize(link.gso_max))
-                .append_extra_attribute(LinkAttribute::GsoIpv4MaxSize(link.gso_max));
+                .append_attribute(LinkAttribute::GsoMaxSize(link.gso_max))
+                .append_attribute(LinkAttribute::GsoIpv4MaxSize(link.gso_max));
         }
         // Below IPv6's smallest MTU, or without IPv6 in the kernel, a link has no IPv6 settings.
         if link.mtu >= mtu::MINIMUM && sysctl::has_ipv6() {
             // No link-local address: all nodes share the gateway's MAC, so a bridge must not send
             // packets of its own.
             let ipv6 = AfSpecUnspec::Inet6(vec![AfSpecInet6::AddrGenMode(In6AddrGenMode::None)]);
-            first = first.append_extra_attribute(LinkAttribute::AfSpecUnspec(vec![ipv6]));
+            first = first.append_attribute(LinkAttribute::AfSpecUnspec(vec![ipv6]));
         }
     }
     if let Some(mac) = link.mac {
         first = first.address(mac.0.into());
     }
-    let mut second = LinkUnspec::new_with_index(index).build();
+    let mut second = LinkUnspec::new_with_ifindex(index).build();
     if let Some(flags) = link.port {
         first = first.controller(master);
         second = port(index, flags);
@@ -145,7 +143,7 @@ fn port(index: u32, flags: PortFlags) -> LinkMessage {
 
 /// Returns the request that renames a link, which must be down.
 pub(crate) fn rename(index: u32, name: &str) -> Message {
-    change(LinkUnspec::new_with_index(index).name(name).build())
+    change(LinkUnspec::new_with_ifindex(index).name(name).build())
 }
 
 pub(crate) fn delete(name: &str) -> Message {
