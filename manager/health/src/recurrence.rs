@@ -41,7 +41,8 @@ impl Recurrence {
 
 impl Series {
     fn judge(&self, now: Time) -> Option<Problem> {
-        let longest_gap = self.onsets.windows(2).map(|pair| pair[1].since(pair[0])).max()?;
+        let longest_gap =
+            self.onsets.array_windows().map(|[earlier, later]| later.since(*earlier)).max()?;
         if self.onsets.len() < TIMES || now.since(self.last_seen) > 2 * longest_gap {
             return None;
         }

@@ -185,7 +185,7 @@ impl NetworkSpec {
         }
         for (names, _) in known {
             let given: Vec<_> = names.iter().filter_map(|name| self.options.get(*name)).collect();
-            if given.windows(2).any(|pair| pair[0] != pair[1]) {
+            if given.array_windows().any(|[first, second]| first != second) {
                 let reason = format!("differs from that of {}", names[1]);
                 return Err(Invalid::new(Field::option(names[0]), given[0], reason));
             }

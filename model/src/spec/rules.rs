@@ -227,10 +227,7 @@ fn split(text: &str) -> Result<(String, RulePorts), String> {
             Some((peer, ports)) => (peer, RulePorts::parse(ports.trim())?),
             None => (&*text, RulePorts::All),
         };
-    Ok((
-        peer.strip_prefix('[').and_then(|it| it.strip_suffix(']')).unwrap_or(peer).to_owned(),
-        ports,
-    ))
+    Ok((peer.strip_circumfix('[', ']').unwrap_or(peer).to_owned(), ports))
 }
 
 fn pattern(text: &str) -> Result<&str, &'static str> {

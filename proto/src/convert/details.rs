@@ -70,9 +70,8 @@ pub(super) fn shortened(text: &str, most: usize) -> String {
     if text.len() <= most {
         return text.to_owned();
     }
-    let end = (0..=most / 2).rev().find(|at| text.is_char_boundary(*at)).unwrap_or(0);
-    let mut starts = text.len() - most / 2..text.len();
-    let start = starts.find(|at| text.is_char_boundary(*at)).unwrap_or(text.len());
+    let end = text.floor_char_boundary(most / 2);
+    let start = text.ceil_char_boundary(text.len() - most / 2);
     format!("{}...{}", &text[..end], &text[start..])
 }
 

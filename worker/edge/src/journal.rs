@@ -68,8 +68,8 @@ struct Wait {
 /// Returns [`Entry::line`].
 pub fn line<B>(request: &Request<B>) -> String {
     let (method, path) = (request.method().as_str(), request.uri().path());
-    let end = (0..=PATH_MAX.min(path.len())).rfind(|end| path.is_char_boundary(*end));
-    [&method[..method.len().min(METHOD_MAX)], " ", &path[..end.unwrap_or(0)]].concat()
+    let end = path.floor_char_boundary(PATH_MAX);
+    [&method[..method.len().min(METHOD_MAX)], " ", &path[..end]].concat()
 }
 
 impl Journal {

@@ -73,9 +73,8 @@ impl Schedule {
     /// Removes the packets that are due and have none before them, and returns the ID of the last.
     pub(super) fn take_due(&mut self, now: Instant) -> Option<u32> {
         let mut last = None;
-        while let Some(first) = self.waiting.front().filter(|first| first.due <= now) {
+        while let Some(first) = self.waiting.pop_front_if(|first| first.due <= now) {
             (last, self.bytes) = (Some(first.id), self.bytes - first.bytes);
-            self.waiting.pop_front();
         }
         last
     }

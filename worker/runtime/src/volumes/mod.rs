@@ -425,7 +425,7 @@ pub fn anonymous(mounts: &[Mount]) -> Vec<String> {
 /// Returns whether a name is that of a volume which is being created or removed. The directory may have the
 /// files of other programs, such as `.snapshots`.
 fn is_leftover(name: &str) -> bool {
-    let random = name.strip_prefix('.').and_then(|name| name.strip_suffix(".new"));
+    let random = name.strip_circumfix('.', ".new");
     random.is_some_and(crate::id::is_random)
 }
 

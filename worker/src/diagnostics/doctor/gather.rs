@@ -182,7 +182,7 @@ fn holders(inodes: &BTreeSet<u64>) -> Vec<(u64, u32)> {
         for file in open.flatten() {
             let Ok(target) = fs::read_link(file.path()) else { continue };
             let target = target.to_string_lossy();
-            let inode = target.strip_prefix("socket:[").and_then(|rest| rest.strip_suffix(']'));
+            let inode = target.strip_circumfix("socket:[", ']');
             if let Some(inode) = inode.and_then(|inode| inode.parse().ok())
                 && inodes.contains(&inode)
             {
