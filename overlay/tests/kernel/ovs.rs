@@ -45,6 +45,9 @@ impl Daemons {
         let rundir = PathBuf::from(std::env::var_os("OVS_RUNDIR").unwrap());
         let at = |name: &str| rundir.join(name).display().to_string();
         let (database, socket) = (at("conf.db"), at("db.sock"));
+        // Without the kernel module, the host also receives the frames of each port. It must not
+        // answer there for the gateway, or containers would bypass the bridge.
+        space.sh("echo 1 >/proc/sys/net/ipv4/conf/all/arp_ignore");
         space.sh(&format!("ovsdb-tool create {database} /usr/share/openvswitch/vswitch.ovsschema"));
         let log = format!("--log-file={}", at("log"));
         let remote = format!("--remote=punix:{socket}");
