@@ -79,7 +79,15 @@ pub(super) fn pack(root: &Path, holes: &BTreeMap<PathBuf, Hole>) -> io::Result<V
         let kind = if hole.is_file { EntryType::Regular } else { EntryType::Directory };
         archive.append_data(&mut header(kind, None, 0), entry_name(inner), io::empty())?;
     }
-    zstd::encode_all(&archive.into_inner()?[..], LEVEL)
+    compress(&archive.into_inner()?)
+}
+
+/// Gives the same bytes as earlier releases; other bytes would replace the tasks that use the config.
+/// `zstd::encode_all` does not, because it writes the size into the frame.
+fn compress(mut archive: &[u8]) -> io::Result<Vec<u8>> {
+    let mut encoder = zstd::Encoder::new(Vec::new(), LEVEL)?;
+    io::copy(&mut archive, &mut encoder)?;
+    encoder.finish()
 }
 
 /// Returns whether an archive of [`pack`] has more than directories and empty files, such as mount points.
