@@ -48,6 +48,17 @@ impl Host {
         };
         Snapshot { parts: PARTS.iter().map(part).collect() }
     }
+
+    /// Takes a snapshot of a host that is in no cluster, once the local networks exist.
+    pub fn snapshot_without_cluster(&self) -> Snapshot {
+        crate::eventually("the local networks exist", super::TIMEOUT, || {
+            self.sh("ip link show weft0 && nft list table inet weft").text()?;
+            let first = self.snapshot();
+            let second = self.snapshot();
+            let changes = first.changes(&second);
+            if changes.is_empty() { Ok(second) } else { Err(format!("{changes:#?}")) }
+        })
+    }
 }
 
 impl Snapshot {

@@ -46,7 +46,7 @@ fn removing_all_networks_restores_the_kernel_state() {
 #[test]
 fn leaving_the_cluster_removes_all_its_state() {
     let lab = Lab::started("leave", 2);
-    let clean: Vec<_> = lab.hosts().map(snapshot_without_cluster).collect();
+    let clean: Vec<_> = lab.hosts().map(weft_tests::Host::snapshot_without_cluster).collect();
     lab.host(1).cli("cluster init --advertise-addr 10.99.0.1").ok();
     lab.join(2, "worker");
     lab.nodes_ready(2);
@@ -78,16 +78,6 @@ fn leaving_the_cluster_removes_all_its_state() {
     // The host can create a new cluster.
     lab.host(1).start();
     lab.host(1).cli("cluster init --advertise-addr 10.99.0.1").ok();
-}
-
-/// Takes a snapshot of a host that is in no cluster, once the local networks exist.
-fn snapshot_without_cluster(host: &weft_tests::Host) -> weft_tests::Snapshot {
-    eventually("the local networks exist", PATIENCE, || {
-        host.sh("ip link show weft0 && nft list table inet weft").text()?;
-        let (first, second) = (host.snapshot(), host.snapshot());
-        let changes = first.changes(&second);
-        if changes.is_empty() { Ok(second) } else { Err(format!("{changes:#?}")) }
-    })
 }
 
 fn wait_clean(lab: &Lab, n: usize, clean: &weft_tests::Snapshot) {

@@ -337,7 +337,7 @@ fn failed_start_leaves_a_removable_container_or_nothing(lab: &Lab) {
 fn invalid_flags_of_the_daemon_are_rejected() {
     let lab = Lab::alone("bad-daemon", 1);
     let host = lab.host(1);
-    let kernel = host.snapshot();
+    let kernel = host.snapshot_without_cluster();
     let dirs = ["s2", "r2"].map(|dir| lab.dir().join(dir).display().to_string());
     for (words, code, says) in DAEMON {
         let mut args = vec!["daemon", "--state-dir", &dirs[0], "--run-dir", &dirs[1]];
