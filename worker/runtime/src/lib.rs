@@ -57,6 +57,7 @@ mod mounts;
 mod namespaces;
 mod pid;
 mod ports;
+mod proc_mounts;
 mod program;
 mod publish;
 mod remount;

@@ -13,13 +13,13 @@ use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
-use libcontainer::oci_spec::runtime::{Hook, Hooks, Mount, Spec};
+use libcontainer::oci_spec::runtime::{Hook, Mount, Spec};
 use libcontainer::rootfs::utils::{is_bind, parse_mount};
 use nix::errno::Errno;
 use nix::mount::{MsFlags, mount};
 
 use crate::mount_points::{open, open_or_create, resolve};
-use crate::{Error, chain, layout::Layout, verbs::MOUNT};
+use crate::{Error, chain, layout::Layout, proc_mounts, verbs::MOUNT};
 
 /// File systems that show the namespaces of the process that mounts them.
 const NAMESPACED: [&str; 2] = ["proc", "mqueue"];
@@ -54,25 +54,48 @@ pub(crate) fn take_over(spec: &mut Spec, layout: &Layout) -> Result<(), Error> {
             covered.push(target.clone());
         }
         let is_namespaced = NAMESPACED.contains(&kind) || target.starts_with(CGROUPS);
-        let is_in_proc = kind != "proc" && target.starts_with("/proc");
-        let is_covered = covered.iter().any(|dir| target.starts_with(dir));
-        is_covered || is_in_proc || (is_old_kernel && is_namespaced)
+        covered.iter().any(|dir| target.starts_with(dir)) || (is_old_kernel && is_namespaced)
     });
     let file = layout.mounts();
     let failed = |error: io::Error| Error::io("cannot write", &file)(error);
-    let text =
-        |mounts: &[Mount]| serde_json::to_string(mounts).map_err(|error| failed(error.into()));
     if !late.is_empty() {
-        let args = ["weft".into(), MOUNT.into(), layout.root().display().to_string(), text(&late)?];
-        let (mut hook, mut hooks) = (Hook::default(), Hooks::default());
-        hook.set_path("/proc/self/exe".into()).set_args(Some(args.into()));
-        hooks.set_create_container(Some(vec![hook]));
-        spec.set_hooks(Some(hooks));
+        add_hook(spec, layout, &late).map_err(failed)?;
     }
     if is_old_kernel {
-        return std::fs::write(&file, text(&early)?).map_err(failed);
+        let text = serde_json::to_string(&early).map_err(|error| failed(error.into()))?;
+        return std::fs::write(&file, text).map_err(failed);
     }
     spec.set_mounts(Some(early));
+    Ok(())
+}
+
+/// Passes the mounts of a written bundle that lead into /proc to a hook. The root file system must
+/// be mounted, because they may get there by its links, such as /etc/mtab.
+pub(crate) fn take_over_proc(layout: &Layout) -> Result<(), Error> {
+    let path = layout.bundle().join("config.json");
+    let root = layout.root();
+    let rewrite = || -> io::Result<()> {
+        let mut spec: Spec = serde_json::from_slice(&std::fs::read(&path)?)?;
+        let all = spec.mounts_mut().take().into_iter().flatten();
+        let (late, early): (Vec<_>, Vec<_>) =
+            all.partition(|mount| proc_mounts::target(&root, mount).is_some());
+        if late.is_empty() {
+            return Ok(());
+        }
+        spec.set_mounts(Some(early));
+        add_hook(&mut spec, layout, &late)?;
+        std::fs::write(&path, serde_json::to_vec(&spec)?)
+    };
+    rewrite().map_err(Error::io("cannot update", &path))
+}
+
+fn add_hook(spec: &mut Spec, layout: &Layout, mounts: &[Mount]) -> io::Result<()> {
+    let root = layout.root().display().to_string();
+    let args = ["weft".into(), MOUNT.into(), root, serde_json::to_string(mounts)?];
+    let mut hook = Hook::default();
+    hook.set_path("/proc/self/exe".into()).set_args(Some(args.into()));
+    let hooks = spec.hooks_mut().get_or_insert_default();
+    hooks.create_container_mut().get_or_insert_default().push(hook);
     Ok(())
 }
 
@@ -81,7 +104,7 @@ pub(crate) fn take_over(spec: &mut Spec, layout: &Layout) -> Result<(), Error> {
 pub(crate) fn make_early(layout: &Layout) -> Result<(), Error> {
     let path = layout.mounts();
     match std::fs::read_to_string(&path) {
-        Ok(text) => make_listed(&layout.root(), &text),
+        Ok(text) => make_all(&layout.root(), &parse(&layout.root(), &text)?),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         Err(error) => Err(Error::io("cannot read", path)(error)),
     }
@@ -89,7 +112,12 @@ pub(crate) fn make_early(layout: &Layout) -> Result<(), Error> {
 
 /// Entry point of the hook: `__container-mount ROOT MOUNTS`.
 pub(crate) fn hook(root: &Path, mounts: &str) -> Result<(), String> {
-    make_listed(root, mounts).map_err(|error| chain(&error))
+    for mount in parse(root, mounts).map_err(|error| chain(&error))? {
+        proc_mounts::adapt(root, &mount)
+            .and_then(|adapted| make(root, &adapted))
+            .map_err(|source| chain(&Error::io("cannot mount", mount.destination())(source)))?;
+    }
+    Ok(())
 }
 
 /// Creates the missing targets of the image's links on the way to the mount points, which the
@@ -110,10 +138,9 @@ pub(crate) fn complete_links(root: &Path, mounts: &[Mount]) -> Result<(), Error>
     Ok(())
 }
 
-fn make_listed(root: &Path, json: &str) -> Result<(), Error> {
-    let mounts: Vec<Mount> = serde_json::from_str(json)
-        .map_err(|error| Error::io("cannot read the mounts of", root)(error.into()))?;
-    make_all(root, &mounts)
+fn parse(root: &Path, json: &str) -> Result<Vec<Mount>, Error> {
+    serde_json::from_str(json)
+        .map_err(|error| Error::io("cannot read the mounts of", root)(error.into()))
 }
 
 pub(super) fn make_all(root: &Path, mounts: &[Mount]) -> Result<(), Error> {

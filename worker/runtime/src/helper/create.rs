@@ -94,6 +94,7 @@ fn create(layout: &Layout, network: Option<&Path>) -> Result<i32, Refused> {
     set_network(&config).map_err(refused)?;
     bind_cgroups(layout, &applied).map_err(refused)?;
     mounts::complete_links(&layout.root(), &own_mounts(&config, layout)).map_err(refused)?;
+    mounts::take_over_proc(layout).map_err(refused)?;
     mounts::make_early(layout).map_err(refused)?;
     hide_cgroups().map_err(refused)?;
     let log = diagnosis::Log::start().map_err(Error::os("pipe")).map_err(refused)?;

@@ -5,9 +5,9 @@ use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::Path;
 
 use nix::sys::stat::{Mode, SFlag, mknod};
-use weft_worker_runtime::{Access, ContainerConfig, Error, Image, Missing, Runtime};
+use weft_worker_runtime::{ContainerConfig, Error, Image, Runtime};
 
-use crate::lab::{Lab, bind};
+use crate::lab::Lab;
 
 /// A layer that replaces /old, removes /gone and sets the attributes of the root directory.
 fn top_layer(lab: &Lab) {
@@ -82,17 +82,5 @@ fn directory_of_a_device_is_writable_only_by_root() {
         config.spec.devices = vec!["/dev/kmsg:/dev/logs/kernel".into()];
         let (_, out, err) = lab.run(config).await;
         assert_eq!(out, "755\n", "{err}");
-    });
-}
-
-#[test]
-fn file_can_be_mounted_in_proc() {
-    Lab::test("inproc", async |lab| {
-        let source = lab.rootfs().join("version");
-        fs::write(&source, "mine\n").expect("write");
-        let mut config = lab.shell("a", "cat /proc/version");
-        config.spec.mounts = vec![bind(source, "/proc/version", Access::ReadOnly, Missing::Refuse)];
-        let (exit, out, err) = lab.run(config).await;
-        assert_eq!(out, "mine\n", "{exit:?} {err}");
     });
 }

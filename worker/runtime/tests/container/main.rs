@@ -13,6 +13,7 @@ mod layers;
 mod life;
 mod old_kernel;
 mod ports;
+mod proc_mounts;
 mod speed;
 mod volumes;
 
