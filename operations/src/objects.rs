@@ -53,6 +53,10 @@ impl Objects {
     }
 
     fn judge_for_old_leader(&mut self) {
+        for node in &self.nodes {
+            let found = weft_manager_health::node::judge_listed(node, jiff::Timestamp::now());
+            self.problems.extend(found.into_iter().map(weft_manager_health::Problem::into_wire));
+        }
         for service in &self.services {
             let found = weft_manager_health::service::judge(
                 service,
@@ -99,4 +103,39 @@ pub fn service_name(service: &v1::Service) -> &str {
 
 pub fn network_name(network: &v1::Network) -> &str {
     network.spec.as_ref().map_or("", |spec| &spec.name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn node(name: &str, state: v1::NodeState) -> v1::Node {
+        v1::Node {
+            id: name.into(),
+            hostname: name.into(),
+            state: state.into(),
+            ..Default::default()
+        }
+    }
+
+    #[test]
+    fn nodes_are_judged_under_an_old_leader() {
+        let ready = |name| node(name, v1::NodeState::Ready);
+        let nodes = vec![
+            ready("well"),
+            v1::Node { message: "no heartbeat".into(), ..node("lost", v1::NodeState::Down) },
+            v1::Node { disk_full: true, ..ready("full") },
+            v1::Node { manager: Some(v1::ManagerStatus::default()), ..ready("learner") },
+        ];
+        let mut all = Objects { nodes, ..Objects::default() };
+        all.judge_for_old_leader();
+        let texts: Vec<_> = all.problems.iter().map(|problem| problem.text.as_str()).collect();
+        let expected = [
+            "node lost is down for less than a second: no heartbeat",
+            "the disk of node full is full",
+            "manager learner does not vote",
+        ];
+        assert_eq!(texts, expected);
+        assert!(all.problems.iter().all(crate::problems::is_present));
+    }
 }

@@ -15,9 +15,9 @@ pub async fn list(
                 kind: "cluster".to_owned(),
                 cause: NO_JUDGE.to_owned(),
                 severity: Severity::Unknown.into(),
-                text:
-                    "a manager runs a release before 0.5.0, so only the problems of tasks are known"
-                        .to_owned(),
+                text: "a manager runs a release before 0.5.0, so only the problems of nodes and \
+                       tasks are known"
+                    .to_owned(),
                 hint: "weft cluster upgrade".to_owned(),
                 ..Default::default()
             }])

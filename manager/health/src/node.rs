@@ -1,12 +1,13 @@
 //! Judges a node by its state and its own report.
 
-use weft_docker_types::json::node::state;
+use jiff::Timestamp;
+use weft_docker_types::{json::node::state, text::time};
 use weft_model::{
     Node, Time,
     object::NodeHealth,
     spec::{Availability, Role},
 };
-use weft_proto::convert;
+use weft_proto::{convert, v1};
 
 use crate::{Problem, Severity, Subject, problem::span};
 
@@ -73,6 +74,28 @@ pub fn judge(node: &Node, standing: &Standing, now: Time) -> Vec<Problem> {
             patience,
             ..subject.problem("rules", Severity::Warning, text, doctor())
         });
+    }
+    problems
+}
+
+/// Judges a node by its entry in the list of a leader before 0.5.0, which has no problems of its own.
+pub fn judge_listed(node: &v1::Node, now: Timestamp) -> Vec<Problem> {
+    let name = &node.hostname;
+    let subject = Subject::new("node", name).of(&node.id);
+    let doctor = format!("on {name}: weft doctor");
+    if node.state() != v1::NodeState::Ready {
+        let since = node.state_since.as_ref().and_then(time::timestamp).unwrap_or(now);
+        let away = span(now.duration_since(since).try_into().unwrap_or_default());
+        let text = format!("{subject} is {} for {away}: {}", state(node.state()), node.message);
+        return vec![subject.problem("away", Severity::Critical, text, doctor)];
+    }
+    let mut problems = resources(&subject, &NodeHealth::default(), node.disk_full);
+    let votes = |manager: &v1::ManagerStatus| {
+        manager.voter && manager.reachability() == v1::Reachability::Reachable
+    };
+    if !node.manager.as_ref().is_none_or(votes) {
+        let text = format!("manager {name} does not vote");
+        problems.push(subject.problem("vote", Severity::Warning, text, doctor));
     }
     problems
 }
