@@ -61,12 +61,7 @@ pub fn judge(node: &Node, standing: &Standing, now: Time) -> Vec<Problem> {
             doctor(),
         ));
     } else if standing.lacks_vote {
-        problems.push(subject.problem(
-            "vote",
-            Severity::Warning,
-            format!("manager {name} does not vote"),
-            doctor(),
-        ));
+        problems.push(missing_vote(&subject));
     }
     if let Some(unenforced) = &standing.unenforced {
         let text = format!("{subject} is behind; {unenforced}");
@@ -78,26 +73,32 @@ pub fn judge(node: &Node, standing: &Standing, now: Time) -> Vec<Problem> {
     problems
 }
 
-/// Judges a node by its entry in the list of a leader before 0.5.0, which has no problems of its own.
+/// Judges a node by its entry in the list of nodes. Clients use it if the leader runs a release
+/// before 0.5.0, which does not list problems.
 pub fn judge_listed(node: &v1::Node, now: Timestamp) -> Vec<Problem> {
     let name = &node.hostname;
     let subject = Subject::new("node", name).of(&node.id);
-    let doctor = format!("on {name}: weft doctor");
     if node.state() != v1::NodeState::Ready {
         let since = node.state_since.as_ref().and_then(time::timestamp).unwrap_or(now);
         let away = span(now.duration_since(since).try_into().unwrap_or_default());
         let text = format!("{subject} is {} for {away}: {}", state(node.state()), node.message);
-        return vec![subject.problem("away", Severity::Critical, text, doctor)];
+        let hint = format!("on {name}: weft doctor");
+        return vec![subject.problem("away", Severity::Critical, text, hint)];
     }
     let mut problems = resources(&subject, &NodeHealth::default(), node.disk_full);
     let votes = |manager: &v1::ManagerStatus| {
         manager.voter && manager.reachability() == v1::Reachability::Reachable
     };
     if !node.manager.as_ref().is_none_or(votes) {
-        let text = format!("manager {name} does not vote");
-        problems.push(subject.problem("vote", Severity::Warning, text, doctor));
+        problems.push(missing_vote(&subject));
     }
     problems
+}
+
+fn missing_vote(manager: &Subject) -> Problem {
+    let name = &manager.name;
+    let text = format!("manager {name} does not vote");
+    manager.problem("vote", Severity::Warning, text, format!("on {name}: weft doctor"))
 }
 
 /// Returns the problems in a node's own report.

@@ -84,7 +84,8 @@ pub(crate) fn take_over_proc(layout: &Layout) -> Result<(), Error> {
         }
         spec.set_mounts(Some(early));
         add_hook(&mut spec, layout, &late)?;
-        std::fs::write(&path, serde_json::to_vec(&spec)?)
+        // A restart reads the bundle again, so a crash must not leave half of it.
+        weft_proto::file::replace(&path, &serde_json::to_vec(&spec)?)
     };
     rewrite().map_err(Error::io("cannot update", &path))
 }
@@ -104,7 +105,7 @@ fn add_hook(spec: &mut Spec, layout: &Layout, mounts: &[Mount]) -> io::Result<()
 pub(crate) fn make_early(layout: &Layout) -> Result<(), Error> {
     let path = layout.mounts();
     match std::fs::read_to_string(&path) {
-        Ok(text) => make_all(&layout.root(), &parse(&layout.root(), &text)?),
+        Ok(text) => make_all(&layout.root(), &parse_mounts(&layout.root(), &text)?),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         Err(error) => Err(Error::io("cannot read", path)(error)),
     }
@@ -112,7 +113,7 @@ pub(crate) fn make_early(layout: &Layout) -> Result<(), Error> {
 
 /// Entry point of the hook: `__container-mount ROOT MOUNTS`.
 pub(crate) fn hook(root: &Path, mounts: &str) -> Result<(), String> {
-    for mount in parse(root, mounts).map_err(|error| chain(&error))? {
+    for mount in parse_mounts(root, mounts).map_err(|error| chain(&error))? {
         proc_mounts::adapt(root, &mount)
             .and_then(|adapted| make(root, &adapted))
             .map_err(|source| chain(&Error::io("cannot mount", mount.destination())(source)))?;
@@ -138,7 +139,7 @@ pub(crate) fn complete_links(root: &Path, mounts: &[Mount]) -> Result<(), Error>
     Ok(())
 }
 
-fn parse(root: &Path, json: &str) -> Result<Vec<Mount>, Error> {
+fn parse_mounts(root: &Path, json: &str) -> Result<Vec<Mount>, Error> {
     serde_json::from_str(json)
         .map_err(|error| Error::io("cannot read the mounts of", root)(error.into()))
 }
