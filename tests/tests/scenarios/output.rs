@@ -11,7 +11,7 @@ use std::{
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use weft_tests::{Host, Lab, eventually};
 
-use crate::run_commands::{TIMEOUT, run};
+use crate::run_commands::{TIMEOUT, run, sleeper};
 
 /// A command of `weft` in the background, with both of its streams in a file.
 struct Follower {
@@ -167,6 +167,31 @@ fn full_disk_loses_no_attached_output_and_leaves_a_mark_in_the_log() {
     assert_eq!(run(&lab, "--name big", "yes | head -c 4000000").stdout.len(), 4_000_000);
     let logs = host.cli("logs big");
     assert!(logs.stderr.contains("the disk was full"), "{}", logs.stderr);
+}
+
+#[test]
+fn log_without_room_for_a_header_is_marked_and_continues() {
+    let lab = Lab::new("no-room", 1);
+    let host = lab.host(1);
+    let dir = host.state_dir().join("containers").display().to_string();
+    host.sh(&format!("mkdir -p {dir}; mount -t tmpfs -o size=2m weft {dir}")).ok();
+    host.start();
+    let quiet = sleeper(&lab, "quiet", "");
+    let logs_show = |output: &str| {
+        eventually("the log has the output and one notice", TIMEOUT, || {
+            let logs = host.cli("logs quiet");
+            let has_notice = logs.stderr.matches("the disk was full").count() == 1;
+            if has_notice && logs.stdout == output { Ok(()) } else { Err(logs.to_string()) }
+        });
+    };
+
+    host.sh(&format!("! cat /dev/zero >{dir}/filler")).ok();
+    quiet.sh("echo lost >/proc/1/fd/1").ok();
+    logs_show("");
+
+    host.sh(&format!("rm {dir}/filler")).ok();
+    quiet.sh("echo kept >/proc/1/fd/1").ok();
+    logs_show("kept\n");
 }
 
 #[test]

@@ -13,6 +13,8 @@
 //!
 //! Shims of 0.2.0 write zeros for number and flags. Each record is written with one `writev`. A
 //! record without data and flags marks the start of another run of the container.
+//!
+//! If the disk has no room even for a header with flag 1, a hole of 16 bytes takes its place.
 
 use crate::{Args, rotating::Rotating, sys};
 
@@ -105,13 +107,16 @@ impl Log {
         self.lost += data.len() as u64;
         if self.gap == Gap::None {
             self.gap = Gap::Unmarked;
-            // The last block of the file mostly has room for a header.
             self.mark_gap();
         }
     }
 
     fn mark_gap(&mut self) {
-        if self.gap == Gap::Unmarked && self.write(header(sys::now_ns(), 1, &[]), LOST, &[]) {
+        if self.gap != Gap::Unmarked {
+            return;
+        }
+        let mark = header(sys::now_ns(), 1, &[]);
+        if self.write(mark, LOST, &[]) || self.files.append_hole(HEADER as u64).is_ok() {
             self.gap = Gap::Marked;
         }
     }

@@ -43,10 +43,7 @@ impl Rotating {
 
     /// Writes an entry of two parts, whole or not at all.
     pub fn append(&mut self, first: &[u8], second: &[u8]) -> io::Result<()> {
-        let file = match &mut self.file {
-            Some(file) => file,
-            closed => closed.insert(append(&self.path)?),
-        };
+        let file = self.current()?;
         let written = file.write_vectored(&[IoSlice::new(first), IoSlice::new(second)])?;
         if written == first.len() + second.len() {
             self.size += written as u64;
@@ -55,6 +52,21 @@ impl Rotating {
         // Not `self.size`: somebody may have emptied the file to get space.
         file.set_len(file.metadata()?.len().saturating_sub(written as u64))?;
         Err(io::ErrorKind::WriteZero.into())
+    }
+
+    /// Extends the file by zeros. They need no block, so this works on a full disk.
+    pub fn append_hole(&mut self, length: u64) -> io::Result<()> {
+        let file = self.current()?;
+        file.set_len(file.metadata()?.len() + length)?;
+        self.size += length;
+        Ok(())
+    }
+
+    fn current(&mut self) -> io::Result<&mut File> {
+        match &mut self.file {
+            Some(file) => Ok(file),
+            closed => Ok(closed.insert(append(&self.path)?)),
+        }
     }
 }
 

@@ -12,11 +12,13 @@ use crate::{LogRecord, OutputStream};
 const HEADER: usize = 16;
 /// Maximum length of a record's data: one read of the shim.
 const MAX_DATA: usize = 16 << 10;
-/// Bytes to read at once. With a whole record and the next header in them, a scan makes progress.
+/// Bytes to read at once. With a whole record, a hole and a header in them, a scan makes progress.
 pub(super) const CHUNK: usize = 4 * MAX_DATA;
 
 const LOST: u8 = 1;
 const WITHIN_LINE: u8 = 2;
+/// The mark of lost output on a disk that had no room for a header.
+const HOLE: [u8; HEADER] = [0; HEADER];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Piece {
@@ -107,6 +109,18 @@ impl Scanner {
         if bytes.is_empty() || (bytes.len() < HEADER && rest != Rest::Nothing) {
             return None;
         }
+        if !self.in_damage && bytes.starts_with(&HOLE) {
+            if bytes.len() < 2 * HEADER && rest == Rest::More {
+                return None;
+            }
+            if is_boundary(bytes) {
+                pieces.push(Piece::Gap(Gap::NotWritten));
+                return Some(HEADER);
+            }
+            if bytes.len() < 2 * HEADER && rest == Rest::NotYet {
+                return None;
+            }
+        }
         let Some(header) = Header::parse(bytes) else {
             self.damage(pieces);
             // A header may begin in the last bytes.
@@ -115,11 +129,12 @@ impl Scanner {
             return Some(find_header(bytes, 1, searched).unwrap_or(searched));
         };
         let end = HEADER + header.length;
-        let is_last = bytes.len() < end + HEADER;
+        let after = bytes.get(end..);
+        let is_last = after.is_none_or(|after| without_hole(after).len() < HEADER);
         if is_last && rest == Rest::More {
             return None;
         }
-        if bytes.len() == end || bytes.get(end..).and_then(Header::parse).is_some() {
+        if after.is_some_and(is_boundary) {
             self.in_damage = false;
             pieces.push(header.piece(bytes.slice(HEADER..end)));
             return Some(end);
@@ -149,6 +164,16 @@ impl Scanner {
             pieces.push(Piece::Gap(Gap::Damaged));
         }
     }
+}
+
+/// Whether `bytes` are empty or begin with a header, apart from one hole. More zeros are damage.
+fn is_boundary(bytes: &[u8]) -> bool {
+    let next = without_hole(bytes);
+    next.is_empty() || Header::parse(next).is_some()
+}
+
+fn without_hole(bytes: &[u8]) -> &[u8] {
+    bytes.strip_prefix(&HOLE).unwrap_or(bytes)
 }
 
 fn find_header(bytes: &[u8], from: usize, to: usize) -> Option<usize> {

@@ -9,6 +9,8 @@ use super::{files::numbered, format::Scanner, *};
 use crate::OutputStream;
 
 const DAMAGED: &str = "weft: a damaged part of the log is missing here\n";
+const NOT_WRITTEN: &str = "weft: output is missing here: the disk was full or has failed\n";
+const HOLE: [u8; 16] = [0; 16];
 /// A time in 2026.
 const TIME: u64 = 1_780_000_000_123_456_789;
 
@@ -78,7 +80,8 @@ proptest! {
 async fn lines_before_and_after_damage_are_read() {
     let (before, after) = (records(&["one\n", "two\n"]), records(&["", "three\n"]));
     let torn = encoded(0, 0, &[b'x'; 500]);
-    let zeros = (1..40).chain([3001, 200_000]).map(|length| vec![0; length]);
+    let lengths = (1..40).chain([3001, 200_000]).filter(|length| *length != HOLE.len());
+    let zeros = lengths.map(|length| vec![0; length]);
     for damage in zeros.chain([b"some text\n".repeat(9), torn[..7].to_vec(), torn[..16].to_vec()]) {
         let want = format!("one\ntwo\n{DAMAGED}three\n");
         let file = [&before[..], &damage, &after].concat();
@@ -115,6 +118,33 @@ async fn missing_output_is_marked_and_a_first_fragment_is_dropped() {
     assert_eq!(read(&[&old, &[], &new], None).await, format!("one\n{DAMAGED}two\n"));
     let full = read(&[&[encoded(1, 0, b"one\n"), encoded(1, 1, b"")].concat()], None).await;
     assert!(full.starts_with("one\nweft: ") && full.contains("disk was full"), "{full}");
+}
+
+#[tokio::test]
+async fn hole_marks_output_that_was_not_written() {
+    let (one, two) = (encoded(1, 0, b"one\0\n"), encoded(1, 0, b"two\n"));
+    assert_eq!(read(&[&HOLE], None).await, NOT_WRITTEN);
+    let want = format!("one\0\n{NOT_WRITTEN}two\n");
+    assert_eq!(read(&[&[&one[..], &HOLE, &two].concat()], None).await, want);
+    assert_eq!(read(&[&[&one[..], &HOLE].concat(), &two], None).await, want);
+}
+
+#[test]
+fn hole_is_found_wherever_a_read_ends() {
+    let file = [&encoded(1, 0, b"one\0")[..], &HOLE, &encoded(1, 0, b"two\n")].concat();
+    let whole = Scanner::default().scan(&mut file.clone().into(), Rest::Nothing);
+    assert_eq!(whole.len(), 3);
+    assert_eq!(whole[1], Piece::Gap(Gap::NotWritten));
+    for rest in [Rest::More, Rest::NotYet] {
+        for cut in 0..file.len() {
+            let mut scanner = Scanner::default();
+            let mut first = Bytes::copy_from_slice(&file[..cut]);
+            let mut pieces = scanner.scan(&mut first, rest);
+            let second = [&first[..], &file[cut..]].concat();
+            pieces.extend(scanner.scan(&mut second.into(), Rest::Nothing));
+            assert_eq!(pieces, whole, "{rest:?} after {cut} bytes");
+        }
+    }
 }
 
 #[tokio::test]
