@@ -185,11 +185,11 @@ fn log_without_room_for_a_header_is_marked_and_continues() {
         });
     };
 
-    host.sh(&format!("! cat /dev/zero >{dir}/filler")).ok();
+    host.sh(&format!("cd {dir}/*/ && ! cat /dev/zero >filler")).ok();
     quiet.sh("echo lost >/proc/1/fd/1").ok();
     logs_show("");
 
-    host.sh(&format!("rm {dir}/filler")).ok();
+    host.sh(&format!("rm {dir}/*/filler")).ok();
     quiet.sh("echo kept >/proc/1/fd/1").ok();
     logs_show("kept\n");
 }
