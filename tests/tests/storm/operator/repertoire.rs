@@ -109,9 +109,11 @@ const STACKS: Lines = &[
         2,
         "edit {release $part stop-first|rename $part}; $deploy; weft stack rollback $wait shop {|--keep-restrictions|1}",
     ),
+    // The first deployment leaves a release that can serve: a new service waits for its migration.
     (
         2,
-        "settle; edit fail migrate {pause|rollback}; $deploy; \
+        "settle; weft stack deploy --prune -c stack.yml shop; \
+         settle; edit fail migrate {pause|rollback}; $deploy; \
          {weft secret update $wait shop_password stack.yml|weft secret update --detach shop_password stack.yml|\
          weft service scale $wait @web=3|weft node drain $a|weft service rebalance --detach @web|kill-daemon @leader; mend}; \
          watch-release; edit cure migrate; settle; weft stack deploy --prune -c stack.yml shop",
