@@ -7,7 +7,7 @@ use weft_model::{
     stack,
 };
 
-use super::sharing::is_apart;
+use super::sharing::{covers, is_apart, may_write_apart};
 use crate::host_paths::{paths, written};
 
 /// Refuses a new service whose twin in its stack is not deployed with it.
@@ -23,6 +23,7 @@ pub(super) fn check(
     let mut twins = of(state, spec).filter(|(other, _)| {
         could_be_renamed(spec, other)
             && !is_deployed_with(other)
+            && !may_write_apart(state, spec, other)
             && !state.tolerates_second_writer(spec, other)
     });
     let Some((other, path)) = twins.next() else { return Ok(()) };
@@ -71,7 +72,7 @@ fn of<'a>(
     others
         .filter(|other| other.name != spec.name && is_single(other))
         .filter(|other| program(&other.container) == program(&spec.container))
-        .filter(|other| !is_apart(state, spec, other))
+        .filter(|other| covers(spec, other) || !is_apart(state, spec, other))
         .filter_map(move |other| {
             let (path, _) =
                 written_binds(&other.container).into_iter().find(|bind| own.contains(bind))?;

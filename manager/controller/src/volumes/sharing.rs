@@ -29,6 +29,19 @@ pub(super) fn is_apart(state: &State, service: &ServiceSpec, other: &ServiceSpec
     nodes.peek().is_some() && nodes.all(|node| !allows(other, node))
 }
 
+/// Returns whether `service` may run on every node that `other` can ever get. Such services are
+/// apart only until `other` has a node.
+pub(super) fn covers(service: &ServiceSpec, other: &ServiceSpec) -> bool {
+    let theirs = &other.placement.constraints;
+    service.placement.constraints.iter().all(|constraint| theirs.contains(constraint))
+}
+
+/// Returns whether a cluster lets `service` write the data of `other` because they run apart.
+/// Like 0.4.0, a cluster that tolerates second writers ignores a writer that waits for a node.
+pub(super) fn may_write_apart(state: &State, service: &ServiceSpec, other: &ServiceSpec) -> bool {
+    is_apart(state, service, other) && !(covers(service, other) && state.prevents_second_writers())
+}
+
 /// Returns the service that the volume on a node belongs to, if `service` does not share it.
 pub(super) fn other_owner<'a>(
     state: &'a State,

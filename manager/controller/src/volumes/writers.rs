@@ -10,6 +10,7 @@ use weft_model::{
     spec::{Access, ContainerSpec, Mount, ServiceSpec, VolumeScope},
 };
 
+use super::sharing;
 use crate::templates;
 
 /// Returns the names and targets of the volumes that a container writes, other than caches.
@@ -95,13 +96,13 @@ pub fn claim(
 }
 
 /// Returns whether two services run on different nodes, and so write different volumes of one name.
-fn has_own_copies(state: &State, spec: &ServiceSpec, other: &ServiceSpec) -> bool {
+pub fn has_own_copies(state: &State, spec: &ServiceSpec, other: &ServiceSpec) -> bool {
     let is_common = |mount: &&Mount| {
         matches!(mount, Mount::Volume { name, .. }
             if written(&other.container).any(|(theirs, _)| theirs == name))
     };
     let mut common = spec.container.mounts.iter().filter(is_common);
-    super::sharing::is_apart(state, spec, other)
+    sharing::may_write_apart(state, spec, other)
         && !common.any(|mount| super::kinds::is_on_all_nodes(state, mount))
 }
 
@@ -157,7 +158,8 @@ pub fn twins<'a>(
                     && written(&other.spec.container).any(|it| it == mount)
                     && program(other) == program(service)
                     && subpath_at(other, mount.1) == subpath_at(service, mount.1)
-                    && !has_own_copies(state, &service.spec, &other.spec)
+                    && (sharing::covers(&service.spec, &other.spec)
+                        || !has_own_copies(state, &service.spec, &other.spec))
             });
             others.map(move |other| (&**other, mount.0))
         },

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tonic::{Code, Status};
 use weft_manager_controller::{
     hold,
-    hosts::former,
+    hosts::{self, former},
     ids::IdSource,
     volumes::{notices, writers},
 };
@@ -65,9 +65,11 @@ impl Draft {
         for service in self.state.services().filter(|service| before.service(service.id).is_none())
         {
             // No release has taken this, so `compatibility` does not either.
-            if let Some((other, volume)) =
-                writers::twins(&self.state, service).find(|(other, _)| is_later(&other.spec.name))
-            {
+            let second_writer = writers::twins(&self.state, service).find(|(other, _)| {
+                is_later(&other.spec.name)
+                    && !writers::has_own_copies(&self.state, &service.spec, &other.spec)
+            });
+            if let Some((other, volume)) = second_writer {
                 let other = &other.spec.name;
                 let message =
                     format!("{} would write volume {volume} beside {other}", service.spec.name);
@@ -78,6 +80,7 @@ impl Draft {
                 ));
             }
             kept.extend(notices::of_service(&self.state, service));
+            kept.extend(hosts::notices::of_service(&self.state, service));
         }
         plan::refuse_stuck_limits(&before, &self.state)?;
         if !self.commands.is_empty() || before.stack_releases(stack).last() != Some(release) {
@@ -206,9 +209,7 @@ impl Draft {
         })?;
         if let Some(service) = self.state.service(id) {
             change.notices.extend(notices::of_service(&self.state, service));
-            change
-                .notices
-                .extend(weft_manager_controller::hosts::notices::of_service(&self.state, service));
+            change.notices.extend(hosts::notices::of_service(&self.state, service));
         }
         self.changes.push(v1::StackChange { id: id.to_string(), ..change });
         Ok(())

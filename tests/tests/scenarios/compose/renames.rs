@@ -54,6 +54,41 @@ services:
     assert!(warnings.contains("myapp_new and myapp_old run the same program"), "{warnings}");
 }
 
+/// Renames a service with this mount, and gives it a constraint that no node meets yet.
+fn writer_that_waits_for_a_node_counts(name: &str, mount: &str) {
+    let lab = project(
+        name,
+        &format!("\nservices:\n  old: {{<<: *base, volumes: ['{mount}']}}\nvolumes: {{db: }}\n"),
+    );
+    let constrain =
+        "s/base, volumes/base, deploy: {placement: {constraints: [node.labels.ssd==1]}}, volumes/";
+    sh(&lab, &format!("weft compose up; cp compose.yaml first.yaml; {RENAME}")).ok();
+    sh(&lab, &format!("sed -i '{constrain}' compose.yaml")).ok();
+    assert_ne!(sh(&lab, "weft compose up --remove-orphans").code, 0);
+
+    let refusal = ["myapp_old would write", "beside myapp_new"];
+    sh(&lab, "weft stack rollback myapp 1").refused(1, &refusal);
+    sh(&lab, "weft compose -f first.yaml up").refused(1, &refusal);
+
+    lab.host(1).stop();
+    lab.host(1).start_with(&["--compatibility", "0.4"]);
+    let warnings = eventually("the setting counts", TIMEOUT, || {
+        let output = sh(&lab, "weft stack rollback -d myapp 1");
+        output.text().map(|_| output.stderr)
+    });
+    assert!(warnings.contains("myapp_old and myapp_new run the same program"), "{warnings}");
+}
+
+#[test]
+fn renamed_service_without_a_node_counts_as_a_writer_of_its_volume() {
+    writer_that_waits_for_a_node_counts("waiting-volume", "db:/db");
+}
+
+#[test]
+fn renamed_service_without_a_node_counts_as_a_writer_of_its_path() {
+    writer_that_waits_for_a_node_counts("waiting-path", "$PWD/../db:/db");
+}
+
 #[test]
 fn new_volume_names_the_one_that_a_rename_leaves_behind() {
     let lab = project(
