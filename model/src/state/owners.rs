@@ -53,17 +53,29 @@ fn runs(spec: &ServiceSpec) -> bool {
     spec.mode.replicas() != Some(0)
 }
 
-/// Returns whether 0.4.0 took two services for the old and the new name of one.
+/// Returns whether two services count as the old and the new name of one: they run the same program,
+/// and either write a volume at one target, which 0.4.0 refused, or have equal variables and targets.
 fn are_alike(one: &ServiceSpec, other: &ServiceSpec) -> bool {
     let [first, second] = [one, other].map(|spec| {
         let container = &spec.container;
         let image =
             container.image.rsplit('/').next().and_then(|name| name.split([':', '@']).next());
-        let targets = Vec::from_iter(container.mounts.iter().map(Mount::target));
         let stack = stack::name(&spec.labels).filter(|_| spec.mode.replicas() == Some(1))?;
-        Some((stack, image, &container.entrypoint, &container.args, &container.env, targets))
+        Some((stack, image, &container.entrypoint, &container.args))
     });
-    first.is_some() && first == second
+    let has_common_volume =
+        written_by_both(one, other).any(|name| target_of(one, name) == target_of(other, name));
+    let [targets, other_targets] =
+        [one, other].map(|spec| spec.container.mounts.iter().map(Mount::target));
+    let is_copy = one.container.env == other.container.env && targets.eq(other_targets);
+    first.is_some() && first == second && (has_common_volume || is_copy)
+}
+
+fn target_of<'a>(spec: &'a ServiceSpec, volume: &str) -> Option<&'a String> {
+    spec.container.mounts.iter().find_map(|mount| match mount {
+        Mount::Volume { name, target, .. } if name == volume => Some(target),
+        _ => None,
+    })
 }
 
 /// The services that may write a volume which they do not share on purpose.

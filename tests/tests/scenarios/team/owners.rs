@@ -88,6 +88,11 @@ fn a_second_writer_is_refused_unless_it_is_meant() {
     assert!(admin.cli("top").stdout.contains("not deployed together"));
     admin.deploy("shop", with_volume(&["db", "postgres"], "data")).ok();
     assert!(!admin.cli("top").stdout.contains("not deployed together"));
+
+    // 0.4.0 refused a rename whatever its variables were.
+    let mut renamed = with_volume(&["pg"], "data");
+    renamed["services"]["pg"]["environment"] = json!({ "VERSION": "2" });
+    admin.deploy("shop", renamed).refused(1, &["shop_pg would write"]);
 }
 
 #[test]
