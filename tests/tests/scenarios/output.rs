@@ -176,7 +176,7 @@ fn log_without_room_for_a_header_is_marked_and_continues() {
     let dir = host.state_dir().join("containers").display().to_string();
     host.sh(&format!("mkdir -p {dir}; mount -t tmpfs -o size=2m weft {dir}")).ok();
     host.start();
-    let quiet = sleeper(&lab, "quiet", "");
+    let quiet = sleeper(&lab, "quiet", "--log-opt max-size=4k --log-opt max-file=1");
     let logs_show = |output: &str| {
         eventually("the log has the output and one notice", TIMEOUT, || {
             let logs = host.cli("logs quiet");
@@ -187,6 +187,17 @@ fn log_without_room_for_a_header_is_marked_and_continues() {
 
     host.sh(&format!("cd {dir}/*/ && ! cat /dev/zero >filler")).ok();
     quiet.sh("echo lost >/proc/1/fd/1").ok();
+    logs_show("");
+
+    // The output does not fit into the file, so the rotation deletes the mark.
+    let log = format!("{dir}/*/log");
+    let inode = || host.sh(&format!("stat -c %i {log}")).text();
+    let first = inode();
+    quiet.sh("yes | dd bs=4096 count=1 iflag=fullblock >/proc/1/fd/1").ok();
+    eventually("the log is rotated", TIMEOUT, || match inode() {
+        Ok(now) if Ok(&now) != first.as_ref() => Ok(()),
+        same => Err(format!("{same:?}")),
+    });
     logs_show("");
 
     host.sh(&format!("rm {dir}/*/filler")).ok();

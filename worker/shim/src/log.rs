@@ -107,8 +107,8 @@ impl Log {
         self.lost += data.len() as u64;
         if self.gap == Gap::None {
             self.gap = Gap::Unmarked;
-            self.mark_gap();
         }
+        self.mark_gap();
     }
 
     fn mark_gap(&mut self) {
@@ -125,6 +125,10 @@ impl Log {
     fn write(&mut self, mut header: Header, flags: u8, data: &[u8]) -> bool {
         if self.files.make_room(HEADER + data.len()) {
             self.number = self.number.checked_add(1).unwrap_or(2);
+            if self.gap == Gap::Marked {
+                // The rotation may have deleted the mark.
+                self.gap = Gap::Unmarked;
+            }
         }
         header[13..15].copy_from_slice(&self.number.to_le_bytes());
         header[15] = flags;
