@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 use tokio::sync::watch;
@@ -41,7 +41,11 @@ impl Writer {
             Mount::Bind { source, target, access: Access::ReadWrite, .. }
                 if Path::new(source).extension().is_none_or(|it| it != "sock") =>
             {
-                Some(format!("{source} at {target}"))
+                Some(format!(
+                    "{} at {}",
+                    normalized(source).display(),
+                    normalized(target).display()
+                ))
             }
             _ => None,
         });
@@ -122,6 +126,11 @@ impl Writers {
     pub(crate) fn departures(&self) -> watch::Receiver<Vec<Writer>> {
         self.0.subscribe()
     }
+}
+
+/// Returns a path without `.` and without repeated or trailing slashes.
+fn normalized(path: &str) -> PathBuf {
+    Path::new(path).components().collect()
 }
 
 fn add(all: &mut Vec<Writer>, mut new: Writer) {

@@ -90,6 +90,30 @@ fn renamed_service_without_a_node_counts_as_a_writer_of_its_path() {
 }
 
 #[test]
+fn new_name_waits_for_the_writer_of_a_path_that_it_spells_differently() {
+    let lab = project(
+        "rename-slash",
+        "
+services:
+  old:
+    <<: *base
+    init: false
+    command: [sleep, '1000']
+    stop_grace_period: 10m
+    volumes: ['$PWD/../db:/db']
+",
+    );
+    let deploy = "weft stack deploy myapp --prune -c compose.yaml";
+    let add_slashes = "sed -i 's|db:/db|db/:/db/|' compose.yaml";
+    sh(&lab, &format!("mkdir -p ../db; {deploy}; {RENAME}; {add_slashes}")).ok();
+    sh(&lab, &format!("{deploy} --detach")).ok();
+    eventually("the new task waits", TIMEOUT, || {
+        sh(&lab, "weft inspect --type task $(weft service ps -q myapp_new)")
+            .has("waits for myapp_old.1 to release")
+    });
+}
+
+#[test]
 fn new_volume_names_the_one_that_a_rename_leaves_behind() {
     let lab = project(
         "rename-folder",
