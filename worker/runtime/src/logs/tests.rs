@@ -122,7 +122,8 @@ async fn missing_output_is_marked_and_a_first_fragment_is_dropped() {
 
 #[tokio::test]
 async fn hole_marks_output_that_was_not_written() {
-    let (one, two) = (encoded(1, 0, b"one\0\n"), encoded(1, 0, b"two\n"));
+    let one = encoded(1, 0, b"one\0\n");
+    let two = encoded(1, 0, b"two\n");
     assert_eq!(read(&[&HOLE], None).await, NOT_WRITTEN);
     let want = format!("one\0\n{NOT_WRITTEN}two\n");
     assert_eq!(read(&[&[&one[..], &HOLE, &two].concat()], None).await, want);
