@@ -11,7 +11,7 @@ use weft_model::{
 use crate::{
     affinity::{self, Conflict},
     hosts,
-    volumes::defined,
+    volumes::{apart, defined},
 };
 
 /// Reason why a node is unsuitable for a task.
@@ -24,6 +24,11 @@ pub(crate) enum FilterReason {
     CannotStart(String),
     /// Paused or drained.
     Unavailable(&'static str),
+    /// The named service writes this data there, and the task has its own.
+    Occupied {
+        service: String,
+        data: String,
+    },
     Affinity(Conflict),
     /// The constraint as written by the user.
     Constraint(String),
@@ -122,6 +127,10 @@ pub(crate) fn check(
     let placement = &service.spec.placement;
     if let Some(broken) = placement.constraints.iter().find(|c| !c.allows(node)) {
         return Err(FilterReason::Constraint(broken.to_string()));
+    }
+    if let Some((other, data)) = apart::occupant(state, service, node.id) {
+        let service = other.spec.name.clone();
+        return Err(FilterReason::Occupied { service, data: data.to_string() });
     }
     if !node.description.health.start_error.is_empty() {
         return Err(FilterReason::CannotStart(node.description.health.start_error.clone()));
@@ -263,6 +272,9 @@ pub(crate) fn explain(reasons: &Reasons) -> String {
                 FilterReason::Constraint(constraint) => {
                     format!("scheduling constraint {constraint} not satisfied on {nodes}")
                 }
+                FilterReason::Occupied { service, data } => {
+                    format!("{data} belongs to {service} on {nodes}")
+                }
                 FilterReason::Affinity(conflict) => conflict.explain(&nodes),
                 FilterReason::Platform => format!("unsupported platform on {nodes}"),
                 FilterReason::Plugin(name) => format!("missing plugin on {nodes}: {name}"),
@@ -310,6 +322,7 @@ pub(crate) fn hint(reasons: &Reasons, overlaps: bool) -> &'static str {
             "add a worker; or for a user's service: weft user update NAME --managers, and deploy again"
         }
         Some(FilterReason::Constraint(_)) => "weft node update --label-add KEY=VALUE NODE",
+        Some(FilterReason::Occupied { .. }) => apart::HINT,
         Some(FilterReason::Affinity(conflict)) => conflict.hint(),
         Some(FilterReason::Platform) => "use an image for the architecture of the nodes",
         Some(FilterReason::Plugin(_)) => "start the plugin on the nodes: weft plugin install NAME",

@@ -15,7 +15,7 @@ use crate::{
     hosts, inherit,
     load::Load,
     slots, start_order,
-    volumes::{self, Home, Waiver, defined, member_path, sharing, writers},
+    volumes::{self, Home, Waiver, apart, defined, member_path, sharing, writers},
 };
 
 /// Reason why a task has no node, and a hint.
@@ -201,9 +201,10 @@ fn check_as_active(
 /// or with the host path of a member.
 ///
 /// Among the others it prefers, in this order, one that the other users of the task's volumes
-/// may run on, one that stays within the maximum of replicas, one on which the service does not keep
-/// failing, the one that a rebalance has planned, one with few tasks of the service, one with tasks
-/// that were placed beside the service, one with few tasks, and that of the task's predecessor.
+/// may run on and the counterparts with its host paths may not, one that stays within the maximum of
+/// replicas, one on which the service does not keep failing, the one that a rebalance has planned,
+/// one with few tasks of the service, one with tasks that were placed beside the service, one with few
+/// tasks, and that of the task's predecessor.
 fn choose(
     state: &State,
     load: &Load,
@@ -216,6 +217,7 @@ fn choose(
     let mut slot = own.slots.get(&task.slot).into_iter().flatten().filter(|old| old.is_live());
     let planned = slot.find_map(|old| service.rebalance.get(&old.id));
     let followers = sharing::followers(state, service, task);
+    let rivals = apart::path_rivals(state, service);
     let companions = sharing::companions_node(state, service);
     let places = defined::places(state, service, task.slot);
     let source = inherit::source(state, service, task, slot_of(load, task));
@@ -234,6 +236,7 @@ fn choose(
     }
     for (tasks, node) in load.nodes() {
         let barred = followers.iter().filter(|other| !constraints::allows(other, node)).count()
+            + rivals.iter().filter(|other| constraints::allows(other, node)).count()
             + usize::from(companions.is_some_and(|id| id != node.id));
         let is_same = before == Some(node.id);
         let exceeds = is_same && filter::overlap_exceeds_replicas(state, service, task, node);

@@ -1,5 +1,6 @@
 //! Which volumes of a service are bound to a node, and where the data of an unbound one is.
 
+pub mod apart;
 pub(crate) mod defined;
 pub mod forks;
 mod home;
@@ -7,6 +8,7 @@ pub mod kinds;
 pub(crate) mod member_path;
 pub mod notices;
 pub(crate) mod overlap;
+pub mod own_copies;
 pub(crate) mod path_twins;
 pub(crate) mod sharing;
 mod stay;

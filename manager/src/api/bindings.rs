@@ -1,14 +1,17 @@
 //! The API for the bindings of volumes.
 
-use std::{collections::BTreeSet, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
 
 use tonic::{Code, Request, Response, Status};
 use weft_manager_controller::{
     ids::IdSource,
-    volumes::{self, forks, node_name},
+    volumes::{self, forks, node_name, own_copies},
 };
 use weft_model::{
-    Command, Desired, Node, NodeId, State, Task,
+    Command, Desired, Node, NodeId, Service, State, Task,
     object::{VolumeBinding, VolumeStage},
     spec::check_volume_name,
 };
@@ -80,8 +83,12 @@ impl BindingService for Api {
             }
             let mut others = known_copies(state, name);
             others.remove(&node.id);
-            let notices = others.iter().map(|other| left_behind(state, name, *other)).collect();
-            let mut commands = stop_users(state, name, Some(node.id), request.force)?;
+            let spared = own_copies::spared(state, name, &others, Some(&node));
+            others.retain(|other| !spared.contains_key(other));
+            let left = others.iter().map(|other| left_behind(state, name, *other));
+            let notices = left.chain(kept(state, name, &spared)).collect();
+            let in_use = spared.into_keys().chain([node.id]).collect();
+            let mut commands = stop_users(state, name, &in_use, request.force)?;
             if request.check_only {
                 return Ok((Vec::new(), v1::BindVolumeResponse { notices }));
             }
@@ -119,10 +126,23 @@ impl BindingService for Api {
                 "the next task that mounts {name} may run on any node, and starts with an empty \
                  volume unless that node has one"
             );
-            let left = forget.iter().map(|node| left_behind(state, name, *node));
-            let notices = [next].into_iter().chain(left).collect();
-            let mut commands = stop_users(state, name, None, request.force)?;
+            let spared = own_copies::spared(state, name, &forget, None);
+            forget.retain(|node| !spared.contains_key(node));
+            let left = forget.iter().map(|node| forgotten(state, name, *node));
+            let notices =
+                [next].into_iter().chain(left).chain(kept(state, name, &spared)).collect();
+            let in_use = spared.into_keys().collect();
+            let mut commands = stop_users(state, name, &in_use, request.force)?;
             commands.push(Command::UnbindVolume { name: name.clone(), forget });
+            if let Some(binding) = state.binding(name).filter(|bound| in_use.contains(&bound.node))
+            {
+                commands.push(Command::BindVolume {
+                    name: name.clone(),
+                    node: binding.node,
+                    mark: binding.mark,
+                    markers: binding.markers.clone(),
+                });
+            }
             Ok((commands, v1::ForgetVolumeResponse { notices }))
         };
         let answer = self.manager()?.decide_all(named(&request)?, choice).await?;
@@ -233,17 +253,37 @@ fn left_behind(state: &State, name: &str, node: NodeId) -> String {
     }
 }
 
-/// Returns the commands that stop the tasks that use a volume on other nodes than `except`.
+/// Like [`left_behind`], but never advises deleting a copy that a service will use again.
+fn forgotten(state: &State, name: &str, node: NodeId) -> String {
+    let Some(service) = own_copies::pinned_writer(state, name, node) else {
+        return left_behind(state, name, node);
+    };
+    format!(
+        "{} can run only on {}, and will use the data of {name} there again",
+        service.spec.name,
+        node_name(state, node)
+    )
+}
+
+fn kept(state: &State, name: &str, spared: &BTreeMap<NodeId, &Service>) -> Vec<String> {
+    let notice = |(node, owner): (&NodeId, &&Service)| {
+        format!("{} keeps its own volume {name} on {}", owner.spec.name, node_name(state, *node))
+    };
+    spared.iter().map(notice).collect()
+}
+
+/// Returns the commands that stop the tasks that use a volume on other nodes than those of `except`.
 fn stop_users(
     state: &State,
     name: &str,
-    except: Option<NodeId>,
+    except: &BTreeSet<NodeId>,
     force: bool,
 ) -> Result<Vec<Command>, Status> {
     let mut users: Vec<&Task> = Vec::new();
     for service in volumes::candidates(state, name) {
         let tasks = state.tasks_of(service.id).map(|task| &**task);
-        let assigned = tasks.filter(|it| it.is_live() && it.node.is_some() && it.node != except);
+        let assigned = tasks
+            .filter(|task| task.is_live() && task.node.is_some_and(|node| !except.contains(&node)));
         users.extend(assigned.filter(|task| volumes::mounts(state, service, task, name)));
     }
     let runs_on = |task: &Task| {

@@ -1,7 +1,10 @@
 //! `ProblemService`, and the one list of problems that alerts and metrics read too.
 
 use tonic::{Request, Response};
-use weft_manager_controller::{crowding, volumes::forks};
+use weft_manager_controller::{
+    crowding,
+    volumes::{apart, forks},
+};
 use weft_manager_health::{self as health, Problem, Severity, Subject, node::Standing};
 use weft_model::{State, Time, spec::Role};
 use weft_proto::v1::{self, problem_service_server::ProblemService};
@@ -56,9 +59,10 @@ fn is_for_user(problem: &Problem, visible: &State) -> bool {
                 && !problem.cause.starts_with("copy-")
         }
         "path" | "cluster" => true,
-        "hazard" => services
-            .flat_map(|service| visible.hazards(service))
-            .any(|(text, _)| text == problem.text),
+        "hazard" => services.any(|service| {
+            visible.hazards(service).iter().any(|(text, _)| *text == problem.text)
+                || apart::hazards(visible, service).iter().any(|found| found.reason == problem.text)
+        }),
         _ => services.next().is_some(),
     }
 }
@@ -191,5 +195,11 @@ fn of_certificates_and_volumes(state: &State, now: Time) -> Vec<Problem> {
         );
         Some(Problem { patience: Problem::PLANNED, ..problem })
     });
-    of_routes.chain(of_volumes).chain(of_members).collect()
+    let of_writers = state.services().flat_map(|service| {
+        apart::hazards(state, service).into_iter().map(|found| {
+            let subject = Subject::new("hazard", &service.spec.name).of(service.id);
+            subject.problem("writers", Severity::Warning, found.reason, found.hint)
+        })
+    });
+    of_routes.chain(of_volumes).chain(of_members).chain(of_writers).collect()
 }

@@ -56,19 +56,17 @@ fn runs(spec: &ServiceSpec) -> bool {
 /// Returns whether two services count as the old and the new name of one: they run the same program,
 /// and either write a volume at one target, which 0.4.0 refused, or have equal variables and targets.
 fn are_alike(one: &ServiceSpec, other: &ServiceSpec) -> bool {
-    let [first, second] = [one, other].map(|spec| {
-        let container = &spec.container;
-        let image =
-            container.image.rsplit('/').next().and_then(|name| name.split([':', '@']).next());
-        let stack = stack::name(&spec.labels).filter(|_| spec.mode.replicas() == Some(1))?;
-        Some((stack, image, &container.entrypoint, &container.args))
-    });
+    let [stack, other_stack] = [one, other]
+        .map(|spec| stack::name(&spec.labels).filter(|_| spec.mode.replicas() == Some(1)));
     let has_common_volume =
         written_by_both(one, other).any(|name| target_of(one, name) == target_of(other, name));
     let [targets, other_targets] =
         [one, other].map(|spec| spec.container.mounts.iter().map(Mount::target));
     let is_copy = one.container.env == other.container.env && targets.eq(other_targets);
-    first.is_some() && first == second && (has_common_volume || is_copy)
+    stack.is_some()
+        && stack == other_stack
+        && one.container.has_program_of(&other.container)
+        && (has_common_volume || is_copy)
 }
 
 fn target_of<'a>(spec: &'a ServiceSpec, volume: &str) -> Option<&'a String> {
@@ -148,10 +146,12 @@ impl State {
 
     /// Checks that a spec takes no volume of others, and records its rivals. `is_companion` tells the
     /// services that are deployed together with it, or that can never run on the same node.
+    /// `had_own_copy` tells those beside which the present spec writes another volume of the name.
     pub fn claim_volumes(
         &self,
         spec: &mut ServiceSpec,
         is_companion: &dyn Fn(&ServiceSpec) -> bool,
+        had_own_copy: &dyn Fn(&ServiceSpec) -> bool,
     ) -> Result<(), Rejected> {
         let present = self.service_named(&spec.name).map(|service| &*service.spec);
         // `State::permit` does this for users.
@@ -176,7 +176,8 @@ impl State {
         for other in others.filter(|other| other.name != spec.name) {
             for volume in written_by_both(spec, other).filter(|_| !is_companion(other)) {
                 let before = present
-                    .filter(|present| usages(present).any(|old| old.name == volume && old.writes));
+                    .filter(|present| usages(present).any(|old| old.name == volume && old.writes))
+                    .filter(|_| !had_own_copy(other));
                 if before.is_some_and(|before| !before.is_rival_of(other)) {
                     continue;
                 }

@@ -1,5 +1,6 @@
 //! Volumes of services: tasks stay with their data, and commands say what becomes of it.
 
+mod apart;
 mod copies;
 
 use std::time::Duration;

@@ -8,7 +8,7 @@ use weft_model::{
     object::{VolumeBinding, VolumeStage},
 };
 
-use super::{Obstacle, node_name, unbound_data};
+use super::{Obstacle, node_name, own_copies, unbound_data};
 
 /// A copy that tasks have written, and that neither counts nor was given up.
 pub struct Fork {
@@ -34,6 +34,10 @@ pub fn all(state: &State) -> Vec<Fork> {
             None => (copies.pop(), "is on"),
         };
         let Some(first) = first else { continue };
+        if !copies.is_empty() {
+            let owners = own_copies::all(state, &volume);
+            copies.retain(|(generation, node)| *generation > first.0 || !owners.contains_key(node));
+        }
         for copy in copies {
             let [one, other] = [first.1, copy.1].map(|node| node_name(state, node));
             let which =

@@ -7,21 +7,30 @@ use weft_model::{
     stack,
 };
 
-use super::sharing::{covers, is_apart, may_write_apart};
-use crate::host_paths::{paths, written};
+use super::sharing::may_write_apart;
+use crate::{
+    constraints::{covers, is_apart},
+    host_paths::{paths, written},
+};
 
-/// Refuses a new service whose twin in its stack is not deployed with it.
+/// Refuses a spec with a new twin in its stack that is not deployed with it.
 pub(super) fn check(
     state: &State,
     spec: &ServiceSpec,
     is_deployed_with: &dyn Fn(&ServiceSpec) -> bool,
 ) -> Result<(), Rejected> {
-    let present = state.service_named(&spec.name).map(|service| &service.spec);
-    if stack::name(&spec.labels).is_none() || present.is_some_and(|present| is_single(present)) {
+    if stack::name(&spec.labels).is_none() {
         return Ok(());
     }
-    let mut twins = of(state, spec).filter(|(other, _)| {
+    let present = state.service_named(&spec.name).filter(|present| is_single(&present.spec));
+    // The program does not count here: two services may get a new one, one after the other.
+    let writes_already = |path: &String| {
+        present
+            .is_some_and(|present| written(&paths(&present.spec.container)).any(|old| old == path))
+    };
+    let mut twins = of(state, spec).filter(|(other, path)| {
         could_be_renamed(spec, other)
+            && !writes_already(path)
             && !is_deployed_with(other)
             && !may_write_apart(state, spec, other)
             && !state.tolerates_second_writer(spec, other)
@@ -71,7 +80,7 @@ fn of<'a>(
     let others = state.services().take_while(move |_| has_paths).map(|service| &*service.spec);
     others
         .filter(|other| other.name != spec.name && is_single(other))
-        .filter(|other| program(&other.container) == program(&spec.container))
+        .filter(|other| other.container.has_program_of(&spec.container))
         .filter(|other| covers(spec, other) || !is_apart(state, spec, other))
         .filter_map(move |other| {
             let (path, _) =
@@ -82,12 +91,6 @@ fn of<'a>(
 
 fn is_single(spec: &ServiceSpec) -> bool {
     spec.mode.replicas() == Some(1) && !spec.mode.is_job() && spec.container.one_off.is_none()
-}
-
-/// Returns what stays the same through a rename and an upgrade of the image.
-fn program(container: &ContainerSpec) -> impl PartialEq {
-    let image = container.image.rsplit('/').next().and_then(|name| name.split([':', '@']).next());
-    (image, &container.entrypoint, &container.args)
 }
 
 /// Returns the sources and targets of the bind mounts that hold data.

@@ -9,8 +9,8 @@ use weft_model::{
     spec::ServiceSpec,
 };
 
-use super::{all_uses, candidates, copies, has_started, needs_binding, used_on, uses};
-use crate::constraints::allows;
+use super::{all_uses, apart, candidates, copies, has_started, needs_binding, used_on, uses};
+use crate::constraints::{allows, covers, is_apart};
 
 /// Returns the services with constraints that mount a volume.
 fn constrained_users<'a>(state: &'a State, name: &'a str) -> impl Iterator<Item = &'a Service> {
@@ -20,20 +20,13 @@ fn constrained_users<'a>(state: &'a State, name: &'a str) -> impl Iterator<Item 
     })
 }
 
-/// Returns whether `service` has nodes to run on, and `other` may run on none of them.
-pub(super) fn is_apart(state: &State, service: &ServiceSpec, other: &ServiceSpec) -> bool {
-    let allows = |spec: &ServiceSpec, node| {
-        spec.placement.constraints.iter().all(|constraint| constraint.allows(node))
-    };
-    let mut nodes = state.nodes().filter(|node| allows(service, node)).peekable();
-    nodes.peek().is_some() && nodes.all(|node| !allows(other, node))
-}
-
-/// Returns whether `service` may run on every node that `other` can ever get. Such services are
-/// apart only until `other` has a node.
-pub(super) fn covers(service: &ServiceSpec, other: &ServiceSpec) -> bool {
-    let theirs = &other.placement.constraints;
-    service.placement.constraints.iter().all(|constraint| theirs.contains(constraint))
+/// Returns those of [`constrained_users`] that write the volume, without jobs.
+pub(super) fn constrained_writers<'a>(
+    state: &'a State,
+    name: &'a str,
+) -> impl Iterator<Item = &'a Service> {
+    constrained_users(state, name)
+        .filter(move |service| !service.spec.mode.is_job() && writes(state, service, name))
 }
 
 /// Returns whether a cluster lets `service` write the data of `other` because they run apart.
@@ -45,11 +38,18 @@ pub(super) fn may_write_apart(state: &State, service: &ServiceSpec, other: &Serv
 /// Returns the service that the volume on a node belongs to, if `service` does not share it.
 pub(super) fn other_owner<'a>(
     state: &'a State,
-    service: &Service,
+    service: &'a Service,
     name: &'a str,
     node: NodeId,
 ) -> Option<&'a Service> {
-    let node = state.node(node).filter(|node| !allows(service, node))?;
+    let node = state.node(node)?;
+    let counterpart = || {
+        let (other, _) = apart::occupant(state, service, node.id)?;
+        writes(state, other, name).then_some(other)
+    };
+    if allows(service, node) {
+        return counterpart();
+    }
     // A new constraint must not part a service from its data.
     if used_on(state, service, None, name).contains(&node.id)
         || state.move_of(name).is_some_and(|it| it.spec.services.contains(&service.id))
@@ -58,6 +58,7 @@ pub(super) fn other_owner<'a>(
     }
     constrained_users(state, name)
         .find(|it| allows(it, node) && is_apart(state, &service.spec, &it.spec))
+        .or_else(counterpart)
 }
 
 /// Returns whether a service uses the bound volume of a name, and not one of its own.
@@ -116,9 +117,8 @@ pub(super) fn namesake<'a>(
 
 /// Returns whether the volume on a node is only one of several of its name, which cannot be bound.
 pub(crate) fn is_one_of_several(state: &State, name: &str, node: NodeId) -> bool {
-    let mut owners = constrained_users(state, name)
-        .filter(|it| !it.spec.mode.is_job() && writes(state, it, name));
-    owners.any(|service| other_owner(state, service, name, node).is_some())
+    constrained_writers(state, name)
+        .any(|service| other_owner(state, service, name, node).is_some())
 }
 
 /// Returns the services with constraints that must follow a task to the node of its new volumes.

@@ -10,8 +10,8 @@ use weft_model::{
     spec::{Access, ContainerSpec, Mount, ServiceSpec, VolumeScope},
 };
 
-use super::sharing;
-use crate::templates;
+use super::{apart, sharing};
+use crate::{constraints::covers, templates};
 
 /// Returns the names and targets of the volumes that a container writes, other than caches.
 fn written(container: &ContainerSpec) -> impl Iterator<Item = (&String, &String)> {
@@ -90,9 +90,18 @@ pub fn claim(
         return Ok(());
     }
     super::path_twins::check(state, spec, is_deployed_with)?;
+    apart::check(state, spec)?;
     let own = spec.clone();
-    state
-        .claim_volumes(spec, &|other| is_deployed_with(other) || has_own_copies(state, &own, other))
+    let is_companion =
+        |other: &ServiceSpec| is_deployed_with(other) || has_own_copies(state, &own, other);
+    let had_own_copy = |other: &ServiceSpec| {
+        let services = state.service_named(&own.name).zip(state.service_named(&other.name));
+        services.is_some_and(|(present, other)| {
+            has_own_copies(state, &present.spec, &other.spec)
+                && !apart::have_met(state, present, other)
+        })
+    };
+    state.claim_volumes(spec, &is_companion, &had_own_copy)
 }
 
 /// Returns whether two services run on different nodes, and so write different volumes of one name.
@@ -143,11 +152,6 @@ pub fn twins<'a>(
     state: &'a State,
     service: &'a Service,
 ) -> impl Iterator<Item = (&'a Service, &'a String)> {
-    let program = |service: &'a Service| {
-        let container = &service.spec.container;
-        let image = container.image.rsplit('/').next().and_then(|it| it.split([':', '@']).next());
-        (image, &container.entrypoint, &container.args)
-    };
     let is_single = |it: &Service| it.spec.mode.replicas() == Some(1) && !it.spec.mode.is_job();
     let own = written(&service.spec.container);
     own.filter(move |(name, _)| is_single(service) && !name.contains(".Service")).flat_map(
@@ -156,9 +160,9 @@ pub fn twins<'a>(
                 other.id != service.id
                     && is_single(other)
                     && written(&other.spec.container).any(|it| it == mount)
-                    && program(other) == program(service)
+                    && other.spec.container.has_program_of(&service.spec.container)
                     && subpath_at(other, mount.1) == subpath_at(service, mount.1)
-                    && (sharing::covers(&service.spec, &other.spec)
+                    && (covers(&service.spec, &other.spec)
                         || !has_own_copies(state, &service.spec, &other.spec))
             });
             others.map(move |other| (&**other, mount.0))

@@ -1,0 +1,245 @@
+//! Keeps a service off the data of its counterpart.
+//!
+//! Counterparts run the same program on one volume name or host path, and each has a constraint that
+//! the other lacks, as the members of a replicated database do. Labels change, so constraints alone do
+//! not show whether they are meant to meet. The nodes on which they have written do.
+
+use std::collections::BTreeSet;
+
+use weft_model::{
+    NodeId, Rejected, Service, State, Task,
+    object::Slot,
+    spec::{Access, ContainerSpec, Mount, ServiceSpec, VolumeScope},
+};
+
+use super::{Obstacle, copies, has_started, is_shared, kinds, node_name};
+use crate::{
+    constraints::{allows, covers, is_apart},
+    host_paths,
+};
+
+pub(crate) const HINT: &str = "correct the labels of the nodes, or the constraints; if both may \
+     write the same files, remove this service, and deploy it with the constraints of the other";
+
+/// Files that each node has for itself.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Data {
+    Volume { name: String, subpath: String },
+    Path(String),
+}
+
+impl std::fmt::Display for Data {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Volume { name, .. } => write!(formatter, "volume {name}"),
+            Self::Path(path) => formatter.write_str(path),
+        }
+    }
+}
+
+/// Returns the data that a container writes and expects no other to write.
+fn written(state: &State, container: &ContainerSpec) -> BTreeSet<Data> {
+    let volumes = container.mounts.iter().filter_map(|mount| {
+        let Mount::Volume { name, subpath, access, scope, labels, .. } = mount else { return None };
+        let is_private = name.is_empty()
+            || [".Service", ".Task.ID", ".Task.Name"].iter().any(|field| name.contains(field));
+        let is_data = *access == Access::ReadWrite
+            && *scope == VolumeScope::Cluster
+            && !is_private
+            && !is_shared(labels)
+            && !kinds::is_on_all_nodes(state, mount);
+        is_data.then(|| Data::Volume { name: name.clone(), subpath: subpath.clone() })
+    });
+    let paths = host_paths::paths(container);
+    volumes.chain(host_paths::written(&paths).cloned().map(Data::Path)).collect()
+}
+
+fn is_single_writer(spec: &ServiceSpec) -> bool {
+    spec.mode.replicas().is_some_and(|replicas| replicas <= 1)
+        && !spec.mode.is_job()
+        && spec.container.one_off.is_none()
+        && !spec.container.mounts.is_empty()
+}
+
+fn may_have_counterparts(spec: &ServiceSpec) -> bool {
+    !spec.placement.constraints.is_empty() && is_single_writer(spec)
+}
+
+/// Returns whether two services could be members of one database. Those often have their number in
+/// an argument, such as `--server-id=2`.
+fn run_same_program(one: &ServiceSpec, other: &ServiceSpec) -> bool {
+    let without_digits = |spec: &ServiceSpec| {
+        let words = spec.container.command().into_iter();
+        Vec::from_iter(words.map(|word| word.replace(|letter: char| letter.is_ascii_digit(), "")))
+    };
+    let are_members = !one.member_of.is_empty() && one.member_of == other.member_of;
+    are_members
+        || (one.container.image_name() == other.container.image_name()
+            && without_digits(one) == without_digits(other))
+}
+
+/// Returns data that two services would both write with the same program if they ran on one node.
+fn common_data(state: &State, one: &ServiceSpec, other: &ServiceSpec) -> Option<Data> {
+    let are_alike = one.name != other.name
+        && is_single_writer(one)
+        && is_single_writer(other)
+        && run_same_program(one, other);
+    if !are_alike {
+        return None;
+    }
+    let theirs = written(state, &other.container);
+    written(state, &one.container).into_iter().find(|data| theirs.contains(data))
+}
+
+/// Like [`common_data`], if the services are counterparts.
+pub(super) fn contested(state: &State, one: &ServiceSpec, other: &ServiceSpec) -> Option<Data> {
+    if covers(one, other) || covers(other, one) {
+        return None;
+    }
+    common_data(state, one, other)
+}
+
+/// Returns the counterparts of a service, each with data that both write.
+fn counterparts<'a>(
+    state: &'a State,
+    spec: &'a ServiceSpec,
+) -> impl Iterator<Item = (&'a Service, Data)> {
+    let others = may_have_counterparts(spec).then(|| state.services()).into_iter().flatten();
+    others.filter_map(move |other| Some((&**other, contested(state, spec, &other.spec)?)))
+}
+
+fn started_tasks<'a>(state: &'a State, service: &Service) -> impl Iterator<Item = &'a Task> {
+    let tasks = state.tasks_of(service.id).map(|task| &**task);
+    tasks.filter(|task| matches!(task.slot, Slot::Replica(_)) && has_started(task))
+}
+
+/// Returns the node on which a service runs, or else has run last.
+fn last_node(state: &State, service: &Service) -> Option<NodeId> {
+    let order = |task: &&Task| (task.is_live(), task.status.since, task.meta.created);
+    started_tasks(state, service).max_by_key(order)?.node
+}
+
+fn ran_at_once(one: &Task, other: &Task) -> bool {
+    let began_before_end = |first: &Task, second: &Task| {
+        let start = first.ran_since.unwrap_or(first.status.since);
+        !second.status.state.is_final() || start < second.status.since
+    };
+    began_before_end(one, other) && began_before_end(other, one)
+}
+
+fn have_met_on(state: &State, service: &Service, other: &Service, node: Option<NodeId>) -> bool {
+    let on_node = |user| started_tasks(state, user).filter(|task| task.node == node);
+    on_node(service).any(|own| on_node(other).any(|theirs| ran_at_once(own, theirs)))
+}
+
+/// Returns whether `other` has run beside `service` on the last node of `service`.
+pub(super) fn have_met(state: &State, service: &Service, other: &Service) -> bool {
+    have_met_on(state, service, other, last_node(state, service))
+}
+
+fn is_live_on(state: &State, service: &Service, node: NodeId) -> bool {
+    state.tasks_of(service.id).any(|task| task.is_live() && task.node == Some(node))
+}
+
+/// Returns the counterpart whose data `service` would write on a node, and that data.
+pub(crate) fn occupant<'a>(
+    state: &'a State,
+    service: &'a Service,
+    node: NodeId,
+) -> Option<(&'a Service, Data)> {
+    if !may_have_counterparts(&service.spec) || !state.prevents_second_writers() {
+        return None;
+    }
+    let own_node = last_node(state, service);
+    if own_node == Some(node) {
+        return None;
+    }
+    counterparts(state, &service.spec).find(|(other, data)| {
+        let is_there = is_live_on(state, other, node) || last_node(state, other) == Some(node);
+        // Without tasks, as after `stack rm`, only the copies of a volume show that they were apart.
+        let having = match data {
+            Data::Volume { name, .. } => copies(state, name),
+            Data::Path(_) => BTreeSet::new(),
+        };
+        let has_other_data = match own_node {
+            Some(_) => !have_met(state, service, other),
+            None => having.iter().any(|id| *id != node),
+        };
+        let reachable = |user: &Service| -> BTreeSet<NodeId> {
+            let is_allowed = |id: &NodeId| state.node(*id).is_some_and(|node| allows(user, node));
+            having.iter().copied().filter(is_allowed).collect()
+        };
+        let will_be_there = || {
+            reachable(other) == BTreeSet::from([node])
+                && reachable(service).iter().any(|id| *id != node)
+        };
+        has_other_data && (is_there || will_be_there())
+    })
+}
+
+/// Refuses constraints with which a service and its counterpart would be none any more, because
+/// [`occupant`] would then let them meet.
+pub(super) fn check(state: &State, spec: &ServiceSpec) -> Result<(), Rejected> {
+    let present = state.service_named(&spec.name).filter(|_| state.prevents_second_writers());
+    let Some(present) = present else { return Ok(()) };
+    for (other, _) in counterparts(state, &present.spec) {
+        let Some(data) = common_data(state, spec, &other.spec) else { continue };
+        let were_apart = !have_met(state, present, other)
+            && last_node(state, other).is_some()
+            && (last_node(state, present).is_some() || is_apart(state, &other.spec, &present.spec));
+        if were_apart && contested(state, spec, &other.spec).is_none() {
+            let name = &spec.name;
+            let other = &other.spec.name;
+            return Err(Rejected::Forbidden {
+                what: format!("{name} would write {data} beside {other}"),
+                why: "they run the same program, and the new constraints do not keep them apart"
+                    .to_owned(),
+                hint: format!(
+                    "to replace {other}: weft service rm {other}; if both may write the same \
+                     files: weft service rm {name}, and deploy it again"
+                ),
+            });
+        }
+    }
+    Ok(())
+}
+
+/// Returns the counterparts that write a host path of a service, and have not done so beside it.
+pub(crate) fn path_rivals<'a>(state: &'a State, service: &'a Service) -> Vec<&'a Service> {
+    let all = counterparts(state, &service.spec);
+    let of_paths = all.filter(|(_, data)| matches!(data, Data::Path(_))).map(|(other, _)| other);
+    of_paths.filter(|other| !have_met(state, service, other)).collect()
+}
+
+/// Describes each counterpart that `service` has joined on its node, after they had run apart.
+pub fn hazards(state: &State, service: &Service) -> Vec<Obstacle> {
+    let node = may_have_counterparts(&service.spec).then(|| last_node(state, service)).flatten();
+    let Some(node) = node.filter(|node| is_live_on(state, service, *node)) else {
+        return Vec::new();
+    };
+    let elsewhere = || started_tasks(state, service).filter(|task| task.node != Some(node));
+    if elsewhere().next().is_none() {
+        return Vec::new();
+    }
+    let describe = |(other, data): (&Service, Data)| {
+        // Services that have moved together have no such pair of tasks.
+        let ran_apart = |own: &Task| {
+            !have_met_on(state, service, other, own.node)
+                && started_tasks(state, other).any(|theirs| ran_at_once(own, theirs))
+        };
+        (is_live_on(state, other, node) && elsewhere().any(ran_apart)).then(|| {
+            let name = &service.spec.name;
+            let reason = format!(
+                "{name} has left its own node, and writes {data} on {} beside {}",
+                node_name(state, node),
+                other.spec.name
+            );
+            let hint = format!(
+                "weft service scale {name}=0, and correct the labels; if both may write the same \
+                 files, give them the same constraints"
+            );
+            Obstacle { reason, hint }
+        })
+    };
+    counterparts(state, &service.spec).filter_map(describe).collect()
+}

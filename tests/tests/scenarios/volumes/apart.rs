@@ -1,0 +1,131 @@
+//! Services that have one volume name or host path on different nodes never get the data of each other.
+
+use weft_tests::{Lab, Output};
+
+use super::{shell, shows, warns};
+
+/// A service of a stack file, with its mount and the label of its nodes.
+struct Member<'a> {
+    name: &'a str,
+    source: &'a str,
+    label: &'a str,
+    seconds: &'a str,
+}
+
+fn member<'a>(name: &'a str, label: &'a str) -> Member<'a> {
+    Member { name, source: "data", label, seconds: "1000" }
+}
+
+/// Returns a cluster in which the node nX has the label mX.
+fn labelled(name: &str, nodes: usize) -> Lab {
+    let lab = Lab::cluster(name, 1, nodes - 1);
+    for number in 1..=nodes {
+        shell(&lab, 1, &format!("weft node update --label-add m{number}=y n{number}")).ok();
+    }
+    lab
+}
+
+fn deploy(lab: &Lab, members: &[Member<'_>]) -> Output {
+    let describe = |Member { name, source, label, seconds }: &Member<'_>| {
+        format!(
+            "{name}: {{image: $IMAGE, command: sleep {seconds}, stop_grace_period: 100ms, \
+             volumes: ['{source}:/data'], deploy: {{update_config: {{monitor: 100ms}}, \
+             placement: {{constraints: [node.labels.{label}==y]}}}}}}"
+        )
+    };
+    let services = Vec::from_iter(members.iter().map(describe)).join(", ");
+    let file = format!("{{services: {{{services}}}, volumes: {{data: {{name: data}}}}}}");
+    shell(lab, 1, &format!("echo \"{file}\" >s.yml; weft stack deploy --detach -c s.yml s"))
+}
+
+#[track_caller]
+fn runs_on(lab: &Lab, name: &str, node: &str) {
+    let format = "--format '{{.Node}} {{.CurrentState}}'";
+    let script = format!("weft service ps -f desired-state=running {format} s_{name}");
+    shows(lab, &script, &format!("{node} Running"));
+}
+
+fn host_directory(lab: &Lab) -> String {
+    let path = lab.dir().join("data");
+    std::fs::create_dir(&path).expect("the directory");
+    path.display().to_string()
+}
+
+#[test]
+fn corrected_constraint_does_not_put_a_renamed_service_beside_its_former_name() {
+    let lab = labelled("apart-rename", 2);
+    let path = host_directory(&lab);
+    // The last new name runs another program.
+    for (source, seconds) in [("data", "1000"), (path.as_str(), "1000"), ("data", "1h")] {
+        deploy(&lab, &[Member { source, ..member("db", "m1") }]).ok();
+        runs_on(&lab, "db", "n1");
+        deploy(&lab, &[Member { source, seconds, ..member("pg", "m2") }]).ok();
+        runs_on(&lab, "pg", "n2");
+        deploy(&lab, &[Member { source, seconds, ..member("pg", "m1") }])
+            .refused(1, &["s_pg would write", "beside s_db", "weft service rm s_db"]);
+        shell(&lab, 1, "weft stack rm s").ok();
+    }
+}
+
+#[test]
+fn moved_label_puts_no_member_on_the_path_of_another() {
+    let lab = labelled("apart-label", 2);
+    let source = &host_directory(&lab);
+    let members =
+        [Member { source, ..member("p1", "m1") }, Member { source, ..member("p2", "m2") }];
+    deploy(&lab, &members).ok();
+    runs_on(&lab, "p1", "n1");
+    runs_on(&lab, "p2", "n2");
+    shell(&lab, 1, "weft node update --label-add m2=y n1; weft node update --label-rm m2 n2").ok();
+    shows(&lab, "weft service ps --no-trunc s_p2", &format!("{source} belongs to s_p1 on 1 node"));
+
+    lab.host(1).stop();
+    lab.host(1).start_with(&["--compatibility", "0.4"]);
+    shows(&lab, "weft top || true", &format!("writes {source} on n1 beside s_p1"));
+}
+
+/// Starts two members, of which the first has the bound copy, and removes the node of one.
+fn lose_member(name: &str, lost: usize) -> Lab {
+    let lab = labelled(name, 3);
+    deploy(&lab, &[member("p2", "m2")]).ok();
+    runs_on(&lab, "p2", "n2");
+    deploy(&lab, &[member("p2", "m2"), member("p3", "m3")]).ok();
+    runs_on(&lab, "p3", "n3");
+    shell(&lab, 1, "weft exec s_p2.1 touch /data/p2; weft exec s_p3.1 touch /data/p3").ok();
+    shell(&lab, 1, "weft volume backup --node n2 data -o p2.tar").ok();
+    lab.host(lost).kill9();
+    shows(&lab, "weft node ls", "Down");
+    shell(&lab, 1, &format!("weft node rm --force n{lost}")).ok();
+    shell(&lab, 1, &format!("weft node update --label-add m{lost}=y n1")).ok();
+    lab
+}
+
+#[test]
+fn forget_spares_the_member_that_survives() {
+    let lab = lose_member("apart-forget", 3);
+    let sh = |script: &str| shell(&lab, 1, script);
+    let task = sh("weft service ps -q s_p2").ok();
+    let forgotten = sh("weft volume forget data");
+    warns(&forgotten, "s_p2 keeps its own volume data on n2");
+    assert!(!forgotten.stderr.contains("volume rm"), "{forgotten}");
+    runs_on(&lab, "p3", "n1");
+    assert_eq!(sh("weft service ps -q s_p2").ok(), task);
+    assert_eq!(sh("weft volume ls --cluster --format '{{.Name}} {{.Node}}'").ok(), "data n2");
+
+    let forced = sh("weft volume forget --force data");
+    warns(&forced, "s_p2 can run only on n2");
+    assert!(!forced.stderr.contains("volume rm"), "{forced}");
+}
+
+#[test]
+fn restore_spares_the_member_that_survives() {
+    let lab = lose_member("apart-restore", 2);
+    let sh = |script: &str| shell(&lab, 1, script);
+    let task = sh("weft service ps -q s_p3").ok();
+    let restored = sh("weft volume restore --node n1 data p2.tar");
+    restored.ok();
+    assert!(!restored.stderr.contains("volume rm"), "{restored}");
+    runs_on(&lab, "p2", "n1");
+    assert_eq!(sh("weft exec s_p2.1 ls /data").ok(), "p2");
+    assert_eq!(sh("weft service ps -q s_p3").ok(), task);
+}
