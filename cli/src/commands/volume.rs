@@ -145,7 +145,7 @@ pub fn print_pruned(answer: &v1::PruneVolumesResponse, context: &mut Context<'_>
     print_removed("Deleted Volumes:", &answer.removed, context)?;
     let kept = |name: &String| {
         format!(
-            "volume {name} has the data of a service, and stays; to delete it: weft volume rm {name}"
+            "volume {name} has the data of a service, and stays; to delete it, on that node: weft volume rm {name}"
         )
     };
     print_notices(&answer.bound.iter().map(kept).collect::<Vec<_>>(), context)

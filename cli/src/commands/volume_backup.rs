@@ -170,6 +170,8 @@ pub(super) async fn restore(
     let Place { client: target, id: node, hostname } = copies.target().await?;
     let (is_lost, is_manager, found) = (copies.is_lost(), copies.own.is_manager, copies.found);
     let is_only_copy = found.binding.is_none() && found.nodes.iter().all(|it| *it == hostname);
+    let is_awaited = found.binding.is_none() && found.awaited_on.contains(&node);
+    let has_one_owner = found.ambiguity.is_empty() && found.awaited_on.is_empty();
     let mut elsewhere = found.binding.filter(|binding| binding.node_id != node);
     if let Some(binding) = elsewhere.take_if(|_| !is_manager) {
         let home = binding.node_hostname;
@@ -189,6 +191,10 @@ pub(super) async fn restore(
     if let Some(binding) = &elsewhere {
         retry!(client, bindings.bind(bind(true))).await.map_err(|status| match status.code() {
             // Its own hint is for `volume bind`.
+            Code::FailedPrecondition if !has_one_owner => {
+                CliError::refused(&what, status.message())
+                    .or_hint("stop that service first: weft service scale SERVICE=0")
+            }
             Code::FailedPrecondition if !is_lost && !binding.services.is_empty() => {
                 let hint =
                     format!("stop it first: weft service scale {}=0", binding.services.join("=0 "));
@@ -200,7 +206,8 @@ pub(super) async fn restore(
     // The node reports a new volume only after seconds, in which a task could start elsewhere on an
     // empty one. The check fails where there are no bindings, as outside of a cluster.
     let binds = elsewhere.is_some()
-        || (is_only_copy && retry!(client, bindings.bind(bind(true))).await.is_ok());
+        || ((is_only_copy || is_awaited)
+            && retry!(client, bindings.bind(bind(true))).await.is_ok());
     let restored = send(&target, &what, name, (input, total), context).await?;
     if let Some(kept) = Some(&restored.kept).filter(|it| !it.is_empty()) {
         let why = if restored.files == 0 { "empty" } else { "of another volume" };

@@ -9,7 +9,7 @@ pub(crate) mod member_path;
 pub mod notices;
 pub(crate) mod overlap;
 pub mod own_copies;
-pub(crate) mod path_twins;
+mod path_twins;
 pub(crate) mod sharing;
 mod stay;
 pub mod writers;

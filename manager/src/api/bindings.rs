@@ -313,6 +313,10 @@ fn located(state: &State, name: &str, caller: Option<NodeId>) -> v1::LocateVolum
         binding: state.binding(name).map(|binding| shown(state, binding)),
         nodes: Vec::new(),
         doubt: doubt(state, name),
+        ambiguity: own_copies::ambiguity(state, name).unwrap_or_default(),
+        awaited_on: Vec::from_iter(
+            own_copies::awaited_on(state, name).into_iter().map(|node| node.id.to_string()),
+        ),
         mounted_on: others(&|node| {
             let volumes = &node.description.volumes;
             volumes.defined.contains(name) || volumes.global.contains_key(name)

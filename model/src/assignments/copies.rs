@@ -34,7 +34,15 @@ impl State {
         if is_former && binding.is_some_and(|it| !self.replaces(it, generation)) {
             return Some(CopyStatus::Needed);
         }
-        if is_forgotten {
+        // A service that can run nowhere else takes such a copy into use again.
+        let is_pinned = |service: &Service| {
+            let constraints = &service.spec.placement.constraints;
+            let allows = |node: &Node| constraints.iter().all(|constraint| constraint.allows(node));
+            !constraints.is_empty()
+                && self.would_mount(service, node, name)
+                && self.nodes().all(|other| other.id == node.id || !allows(other))
+        };
+        if is_forgotten && !self.services().any(|service| is_pinned(service)) {
             return Some(CopyStatus::GivenUp(generation));
         }
         self.services().any(|it| self.would_mount(it, node, name)).then_some(CopyStatus::Needed)

@@ -63,6 +63,12 @@ impl Constraint {
         is_identity && self.equal == Comparison::Equal && !self.value.contains('/')
     }
 
+    /// Returns whether the condition selects particular nodes, by name or label, and not a kind of node.
+    pub fn pins(&self) -> bool {
+        let is_label = matches!(self.key, Key::Label(_) | Key::EngineLabel(_));
+        self.names_node() || (is_label && self.equal == Comparison::Equal)
+    }
+
     /// Returns whether the condition concerns a label of the daemon.
     pub(crate) fn is_on_engine_label(&self) -> bool {
         matches!(self.key, Key::EngineLabel(_))

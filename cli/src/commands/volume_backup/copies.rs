@@ -9,6 +9,8 @@ use crate::{
     error::{CliError, Result},
 };
 
+const CHOOSE: &str = "weft volume ls shows the copies; choose one with --node";
+
 /// The copies of a volume, as the connected daemon knows them.
 pub(super) struct Copies<'a> {
     client: &'a Client,
@@ -46,7 +48,15 @@ pub(super) async fn source(
     }
     match Copies::of(client, what, name).await {
         Ok(copies) if copies.is_own_in_use().await => Ok(copies.here().client),
-        Ok(copies) => Ok(copies.holder().await?.client),
+        Ok(copies) => {
+            let holder = copies.holder().await?;
+            let ambiguity = &copies.found.ambiguity;
+            if !ambiguity.is_empty() {
+                let text = format!("{ambiguity}; this saves the one on {}", holder.hostname);
+                warn(&format!("{text}; choose one with --node"), context)?;
+            }
+            Ok(holder.client)
+        }
         Err(error) => {
             local(client, name).await.ok_or(error)?;
             warn("the managers do not answer; another node may have a newer copy", context)?;
@@ -90,6 +100,7 @@ impl<'a> Copies<'a> {
     /// Returns whether each node has a volume of its own, as for a global service, and this one uses its.
     async fn is_own_in_use(&self) -> bool {
         self.found.binding.is_none()
+            && self.found.ambiguity.is_empty()
             && !self.client.stands_in()
             && local(self.client, self.name).await.is_some_and(|volume| !volume.used_by.is_empty())
     }
@@ -98,10 +109,13 @@ impl<'a> Copies<'a> {
     pub(super) async fn target(&self) -> Result<Place> {
         // Any copy that is left of a lost volume may be the last.
         let is_free = self.found.doubt.is_empty() && !self.found.nodes.contains(&self.own.hostname);
-        match self.client.has_target_node() || !self.own.is_manager || (self.is_lost() && is_free) {
-            true => self.named().await,
-            false => self.holder().await,
+        if self.client.has_target_node() || !self.own.is_manager || (self.is_lost() && is_free) {
+            return self.named().await;
         }
+        if !self.found.ambiguity.is_empty() {
+            return Err(CliError::refused(self.what, &self.found.ambiguity).or_hint(CHOOSE));
+        }
+        self.holder().await
     }
 
     /// Returns the node of `--node`, or else the connected one.
@@ -155,7 +169,7 @@ impl<'a> Copies<'a> {
             }
         };
         Err(CliError::refused(self.what, why).or_hint(match self.own.is_manager {
-            true => "weft volume ls shows the copies; choose one with --node",
+            true => CHOOSE,
             false => "run the command on a manager, or add --node self for the copy on this node",
         }))
     }

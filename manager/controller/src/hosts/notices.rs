@@ -10,7 +10,6 @@ use super::{
 use crate::{
     constraints::allows,
     host_paths::{overlaps, paths, written},
-    volumes::path_twins,
 };
 
 pub(crate) const HINT: &str = "to move the service, copy its files and give it the constraint node.hostname==NODE; \
@@ -43,7 +42,6 @@ pub fn of_service(state: &State, service: &Service) -> Vec<String> {
         return Vec::new();
     }
     let mut notices = of_paths(state, service);
-    notices.extend(path_twins::notices(state, &service.spec));
     notices.extend(of_docker_socket(state, service));
     notices
 }

@@ -155,6 +155,11 @@ fn check_node(state: &State, group: &Group, node: &Node) -> Result<(), Obstacle>
     let (host, present) = (&node.description.hostname, &node.description.volumes);
     for name in group.volumes.keys() {
         let has_files = present.filled.contains_key(name) && !state.is_forgotten(name, node.id);
+        if let Some(owner) = volumes::own_copies::all(state, name).get(&node.id) {
+            let reason = format!("{host} has another volume named {name}");
+            let hint = format!("it has the data of {}; use another node", owner.spec.name);
+            return Err(Obstacle::new(reason, hint));
+        }
         if has_files || present.mounted.contains_key(name) {
             let hint = format!("if it is not needed: weft --node {host} volume rm {name}");
             return Err(Obstacle::new(format!("{host} has another volume named {name}"), hint));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use weft_model::{
     Command, NodeId, Service, ServiceId, TaskState,
     command::{Force, UpdateKind},
-    object::NodeState,
+    object::{CopyStatus, NodeState},
     schema,
     spec::{Access, Availability, Mode, Mount, ServiceSpec},
 };
@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     fixtures::node_id,
-    volumes::{apart, has_started, writers},
+    volumes::{apart, forks, has_started, notices, own_copies, writers},
 };
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -125,6 +125,8 @@ enum Step {
     Crash(u8),
     /// The second member gets the constraint of the first.
     CopyConstraint,
+    /// The second member gets another argument, and loses it again.
+    ChangeCommand,
     DrainSecondNode,
     /// The second node is removed, and its copy is given up.
     LoseSecondNode,
@@ -132,7 +134,7 @@ enum Step {
     Recreate([u8; 2]),
 }
 
-const STEPS: [Step; 11] = [
+const STEPS: [Step; 12] = [
     Step::Label { member: 1, node: 1 },
     Step::Label { member: 1, node: 2 },
     Step::Label { member: 2, node: 1 },
@@ -140,6 +142,7 @@ const STEPS: [Step; 11] = [
     Step::Restart(2),
     Step::Crash(1),
     Step::CopyConstraint,
+    Step::ChangeCommand,
     Step::DrainSecondNode,
     Step::LoseSecondNode,
     Step::Recreate([1, 2]),
@@ -162,6 +165,12 @@ fn play(world: &mut World, kind: Kind, step: Step) {
             }
         }
         Step::CopyConstraint => _ = update(world, 2, |spec| constrain(spec, 1)),
+        Step::ChangeCommand => {
+            if update(world, 2, |spec| spec.container.args.push("--verbose".to_owned())) {
+                world.finish();
+                update(world, 2, |spec| _ = spec.container.args.pop());
+            }
+        }
         Step::DrainSecondNode => {
             world.change_node(2, |spec| spec.availability = Availability::Drain);
         }
@@ -310,5 +319,98 @@ fn member_without_replicas_cannot_take_the_constraint_of_the_other() {
         world.finish();
         assert!(!update(&mut world, 2, |spec| constrain(spec, 1)), "{kind:?}");
         assert!(update(&mut world, 2, |spec| constrain(spec, 3)), "{kind:?}");
+    }
+}
+
+#[test]
+fn upgraded_cluster_warns_of_a_copied_constraint() {
+    let mut world = members(Kind::Path);
+    world.describe(1, |node| node.compatibility = Some(3));
+    assert!(notices::of_service(&world.state, service(&world, 2)).is_empty());
+    assert!(update(&mut world, 2, |spec| constrain(spec, 1)));
+    assert_eq!(
+        notices::of_service(&world.state, service(&world, 2)),
+        ["s2 and s1 run the same program on /srv/data, and both write it"]
+    );
+    world.finish();
+    assert_eq!(apart::hazards(&world.state, service(&world, 2)).len(), 1);
+}
+
+#[test]
+fn constraints_that_pin_nothing_make_no_members() {
+    let mut world = world(2);
+    world.describe(1, |node| node.compatibility = Some(schema::LEVEL));
+    for member in [1, 2] {
+        create(&mut world, Kind::Path, member);
+        let elsewhere = format!("node.hostname!=n{member}").parse().unwrap();
+        assert!(update(&mut world, member, |spec| spec.placement.constraints = vec![elsewhere]));
+    }
+    world.finish();
+    assert_eq!(nodes(&world), [Some(node_id(2)), Some(node_id(1))]);
+    assert!(update(&mut world, 2, |spec| spec.placement.constraints.clear()));
+}
+
+fn spared(world: &World, target: Option<u8>) -> Vec<NodeId> {
+    let known = [1, 2].map(node_id).into();
+    let target = target.map(|number| &**world.state.node(node_id(number)).unwrap());
+    own_copies::spared(&world.state, "data", &known, target).into_keys().collect()
+}
+
+#[test]
+fn member_without_replicas_keeps_its_copy() {
+    let mut world = members(Kind::BoundVolume(1));
+    report_copy(&mut world, 2, "data", 1);
+    assert!(update(&mut world, 2, |spec| spec.mode = Mode::Replicated { replicas: 0 }));
+    world.finish();
+    assert!(forks::all(&world.state).is_empty());
+    assert_eq!(spared(&world, Some(1)), [node_id(2)]);
+
+    world.apply(Command::UnbindVolume { name: "data".into(), forget: [node_id(2)].into() });
+    let status =
+        |world: &World| world.state.copies_on(world.state.node(node_id(2)).unwrap()).remove("data");
+    assert_eq!(status(&world), Some(CopyStatus::Needed));
+    world.apply(Command::RemoveService { id: id(2) });
+    assert_eq!(status(&world), Some(CopyStatus::GivenUp(1)));
+}
+
+#[test]
+fn only_the_copy_that_a_command_is_about_is_given_up() {
+    let mut world = members(Kind::Volume);
+    assert_eq!(spared(&world, None), []);
+    world.set_node(2, NodeState::Down);
+    assert_eq!(spared(&world, None), [node_id(1)]);
+    world.apply(Command::RemoveNode { id: node_id(2), force: Force::Yes });
+    assert_eq!(spared(&world, Some(1)), [node_id(2)], "the second member waits for its backup");
+    world.set_node(1, NodeState::Silent);
+    assert_eq!(spared(&world, None), [node_id(1)]);
+    assert_eq!(spared(&world, Some(3)), [node_id(1), node_id(2)], "either may get the label of n3");
+}
+
+#[test]
+fn later_copy_of_another_member_stops_no_task() {
+    let mut world = members(Kind::BoundVolume(1));
+    let generation = world.state.binding("data").unwrap().mark.generation;
+    report_copy(&mut world, 2, "data", generation + 1);
+    world.finish();
+    assert_eq!(nodes(&world), [Some(node_id(1)), Some(node_id(2))]);
+    assert!(forks::all(&world.state).is_empty());
+    report_copy(&mut world, 3, "data", generation + 1);
+    assert_eq!(forks::all(&world.state).len(), 1);
+}
+
+#[test]
+fn services_that_a_label_has_parted_may_meet_again() {
+    let mut world = world(2);
+    world.describe(1, |node| node.compatibility = Some(schema::LEVEL));
+    for member in [1, 2] {
+        toggle_label(&mut world, member, 1);
+        create(&mut world, Kind::Path, member);
+    }
+    for node in [2, 1] {
+        world.finish();
+        toggle_label(&mut world, 2, 1);
+        toggle_label(&mut world, 2, 2);
+        world.finish();
+        assert_eq!(nodes(&world), [Some(node_id(1)), Some(node_id(node))]);
     }
 }

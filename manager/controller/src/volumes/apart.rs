@@ -1,20 +1,20 @@
 //! Keeps a service off the data of its counterpart.
 //!
-//! Counterparts run the same program on one volume name or host path, and each has a constraint that
-//! the other lacks, as the members of a replicated database do. Labels change, so constraints alone do
-//! not show whether they are meant to meet. The nodes on which they have written do.
+//! Counterparts run the same program on one volume name or host path, and each is pinned to nodes by a
+//! constraint that the other lacks, as the members of a replicated database are. Labels change, so
+//! constraints alone do not show whether they are meant to meet. The nodes on which they have written do.
 
 use std::collections::BTreeSet;
 
 use weft_model::{
     NodeId, Rejected, Service, State, Task,
     object::Slot,
-    spec::{Access, ContainerSpec, Mount, ServiceSpec, VolumeScope},
+    spec::{Access, Constraint, ContainerSpec, Mount, ServiceSpec, VolumeScope},
 };
 
 use super::{Obstacle, copies, has_started, is_shared, kinds, node_name};
 use crate::{
-    constraints::{allows, covers, is_apart},
+    constraints::{allows, is_apart},
     host_paths,
 };
 
@@ -62,7 +62,15 @@ fn is_single_writer(spec: &ServiceSpec) -> bool {
 }
 
 fn may_have_counterparts(spec: &ServiceSpec) -> bool {
-    !spec.placement.constraints.is_empty() && is_single_writer(spec)
+    spec.placement.constraints.iter().any(Constraint::pins) && is_single_writer(spec)
+}
+
+fn have_different_pins(one: &ServiceSpec, other: &ServiceSpec) -> bool {
+    let has_own_pin = |first: &ServiceSpec, second: &ServiceSpec| {
+        let mut pins = first.placement.constraints.iter().filter(|constraint| constraint.pins());
+        pins.any(|pin| !second.placement.constraints.contains(pin))
+    };
+    has_own_pin(one, other) && has_own_pin(other, one)
 }
 
 /// Returns whether two services could be members of one database. Those often have their number in
@@ -87,13 +95,16 @@ fn common_data(state: &State, one: &ServiceSpec, other: &ServiceSpec) -> Option<
     if !are_alike {
         return None;
     }
+    let own = written(state, &one.container);
     let theirs = written(state, &other.container);
-    written(state, &one.container).into_iter().find(|data| theirs.contains(data))
+    // Unrelated databases with one image may have a path for logs or backups in common.
+    let mut common = own.intersection(&theirs);
+    common.find(|data| own == theirs || matches!(data, Data::Volume { .. })).cloned()
 }
 
 /// Like [`common_data`], if the services are counterparts.
 pub(super) fn contested(state: &State, one: &ServiceSpec, other: &ServiceSpec) -> Option<Data> {
-    if covers(one, other) || covers(other, one) {
+    if !have_different_pins(one, other) {
         return None;
     }
     common_data(state, one, other)
@@ -132,9 +143,15 @@ fn have_met_on(state: &State, service: &Service, other: &Service, node: Option<N
     on_node(service).any(|own| on_node(other).any(|theirs| ran_at_once(own, theirs)))
 }
 
-/// Returns whether `other` has run beside `service` on the last node of `service`.
+/// Returns whether two services have run side by side on a node.
 pub(super) fn have_met(state: &State, service: &Service, other: &Service) -> bool {
-    have_met_on(state, service, other, last_node(state, service))
+    started_tasks(state, service).any(|task| have_met_on(state, service, other, task.node))
+}
+
+/// Returns whether two services have tasks on one node at present.
+pub(super) fn share_a_node(state: &State, service: &Service, other: &Service) -> bool {
+    let live = started_tasks(state, service).filter(|task| task.is_live());
+    live.filter_map(|task| task.node).any(|node| is_live_on(state, other, node))
 }
 
 fn is_live_on(state: &State, service: &Service, node: NodeId) -> bool {
@@ -177,31 +194,63 @@ pub(crate) fn occupant<'a>(
     })
 }
 
-/// Refuses constraints with which a service and its counterpart would be none any more, because
+/// Refuses a spec with which a service and its counterpart would be none any more, because
 /// [`occupant`] would then let them meet.
 pub(super) fn check(state: &State, spec: &ServiceSpec) -> Result<(), Rejected> {
     let present = state.service_named(&spec.name).filter(|_| state.prevents_second_writers());
     let Some(present) = present else { return Ok(()) };
-    for (other, _) in counterparts(state, &present.spec) {
-        let Some(data) = common_data(state, spec, &other.spec) else { continue };
+    for (other, data) in counterparts(state, &present.spec) {
         let were_apart = !have_met(state, present, other)
             && last_node(state, other).is_some()
             && (last_node(state, present).is_some() || is_apart(state, &other.spec, &present.spec));
-        if were_apart && contested(state, spec, &other.spec).is_none() {
+        if !were_apart
+            || !written(state, &spec.container).contains(&data)
+            || contested(state, spec, &other.spec).is_some()
+        {
+            continue;
+        }
+        // Members that run may get a new command, one after the other.
+        let is_held_back = |waiting: &Service, wanted: &ServiceSpec, holder: &Service| {
+            started_tasks(state, waiting).all(|task| !task.is_live())
+                && last_node(state, holder).and_then(|id| state.node(id)).is_some_and(|node| {
+                    wanted.placement.constraints.iter().all(|constraint| constraint.allows(node))
+                })
+        };
+        if common_data(state, spec, &other.spec).is_some()
+            || is_held_back(present, spec, other)
+            || is_held_back(other, &other.spec, present)
+        {
             let name = &spec.name;
-            let other = &other.spec.name;
             return Err(Rejected::Forbidden {
-                what: format!("{name} would write {data} beside {other}"),
-                why: "they run the same program, and the new constraints do not keep them apart"
-                    .to_owned(),
+                what: format!("{name} would write {data} beside {}", other.spec.name),
+                why: "each has had its own, and the constraints do not keep them apart".to_owned(),
                 hint: format!(
-                    "to replace {other}: weft service rm {other}; if both may write the same \
-                     files: weft service rm {name}, and deploy it again"
+                    "correct the constraints or the labels; if both may write the same files: weft \
+                     service rm {name}, and deploy it again; to replace {0}: weft service rm {0}",
+                    other.spec.name
                 ),
             });
         }
     }
     Ok(())
+}
+
+/// Returns a warning for each service with the same program and host path that a pinned one may meet
+/// although the scheduler does not keep them apart.
+pub(super) fn notices(state: &State, service: &Service) -> Vec<String> {
+    let spec = &service.spec;
+    let notice = |other: &ServiceSpec| {
+        let Data::Path(path) = common_data(state, spec, other)? else { return None };
+        (!have_different_pins(spec, other) && !is_apart(state, spec, other)).then(|| {
+            format!(
+                "{} and {} run the same program on {path}, and both write it",
+                spec.name, other.name
+            )
+        })
+    };
+    let others = may_have_counterparts(spec).then(|| state.services()).into_iter().flatten();
+    let pinned = others.map(|other| &*other.spec).filter(|other| may_have_counterparts(other));
+    pinned.filter_map(notice).collect()
 }
 
 /// Returns the counterparts that write a host path of a service, and have not done so beside it.
@@ -213,7 +262,7 @@ pub(crate) fn path_rivals<'a>(state: &'a State, service: &'a Service) -> Vec<&'a
 
 /// Describes each counterpart that `service` has joined on its node, after they had run apart.
 pub fn hazards(state: &State, service: &Service) -> Vec<Obstacle> {
-    let node = may_have_counterparts(&service.spec).then(|| last_node(state, service)).flatten();
+    let node = is_single_writer(&service.spec).then(|| last_node(state, service)).flatten();
     let Some(node) = node.filter(|node| is_live_on(state, service, *node)) else {
         return Vec::new();
     };
@@ -235,11 +284,17 @@ pub fn hazards(state: &State, service: &Service) -> Vec<Obstacle> {
                 other.spec.name
             );
             let hint = format!(
-                "weft service scale {name}=0, and correct the labels; if both may write the same \
-                 files, give them the same constraints"
+                "weft service scale {name}=0, and correct the labels or constraints; if both may \
+                 write the same files, scale it to 1 again"
             );
             Obstacle { reason, hint }
         })
     };
-    counterparts(state, &service.spec).filter_map(describe).collect()
+    // A cluster that tolerates second writers lets a service take the constraints of its counterpart.
+    let former = service.previous.iter().flat_map(|previous| counterparts(state, previous));
+    let mut all = Vec::from_iter(counterparts(state, &service.spec).chain(former));
+    let mut seen = BTreeSet::new();
+    let own = written(state, &service.spec.container);
+    all.retain(|(other, data)| own.contains(data) && seen.insert(other.id));
+    all.into_iter().filter_map(describe).collect()
 }

@@ -35,8 +35,8 @@ pub fn all(state: &State) -> Vec<Fork> {
         };
         let Some(first) = first else { continue };
         if !copies.is_empty() {
-            let owners = own_copies::all(state, &volume);
-            copies.retain(|(generation, node)| *generation > first.0 || !owners.contains_key(node));
+            let of_others = own_copies::of_others(state, &volume, first.1);
+            copies.retain(|(_, node)| !of_others.contains(node));
         }
         for copy in copies {
             let [one, other] = [first.1, copy.1].map(|node| node_name(state, node));
@@ -68,7 +68,11 @@ pub(crate) fn newer<'a>(state: &'a State, binding: &VolumeBinding) -> Option<&'a
     let generation = |node: &Node| node.description.volumes.filled.get(name).copied();
     let own = state.node(binding.node).and_then(|node| generation(node)).max(Some(mark.generation));
     let later = state.nodes().map(|node| &**node).filter(|node| generation(node) > own);
-    later.filter(|node| !state.is_forgotten(name, node.id)).max_by_key(|node| generation(node))
+    let counts = |node: &&Node| {
+        !state.is_forgotten(name, node.id)
+            && !own_copies::of_others(state, name, binding.node).contains(&node.id)
+    };
+    later.filter(counts).max_by_key(|node| generation(node))
 }
 
 /// Returns the nodes that have not reported since a recovery, and may have the copy that counts.

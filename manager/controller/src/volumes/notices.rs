@@ -8,7 +8,9 @@ use weft_model::{
     spec::{Availability, ContainerSpec, Mount, unnamed_volume_warning},
 };
 
-use super::{Home, home, needs_binding, node_name, overlap, sharing, slots, uses};
+use super::{
+    Home, apart, home, needs_binding, node_name, overlap, path_twins, sharing, slots, uses,
+};
 use crate::constraints;
 
 /// Maximum number of notices of one kind: a service may have a volume for each of many slots.
@@ -41,6 +43,9 @@ pub fn of_service(state: &State, service: &Service) -> Vec<String> {
         let (name, other) = (&service.spec.name, &other.spec.name);
         format!("{name} and {other} run the same program on volume {volume}, and both write it")
     }));
+    let of_paths = path_twins::notices(state, &service.spec).into_iter();
+    let of_paths = BTreeSet::from_iter(of_paths.chain(apart::notices(state, service)));
+    notices.extend(of_paths.into_iter().take(MAX));
     notices.extend(overlap::notice(state, service));
     notices.extend(mounts.iter().filter_map(|mount| ignored_options(state, service, mount)));
     notices.extend(
@@ -92,10 +97,14 @@ fn how_to_move(volume: &str) -> String {
 fn kept_apart(state: &State, service: &Service) -> Vec<String> {
     let notice = |super::Use { name: volume, .. }: super::Use| {
         let other = sharing::namesake(state, service, &volume)?;
+        // The scope `node` would let one member of a database run on the volume of another.
+        let or = match apart::contested(state, &service.spec, &other.spec) {
+            Some(_) => "",
+            None => ", or accept this with scope=node",
+        };
         Some(format!(
             "{} and {} do not share volume {volume}: their constraints keep them on different \
-             nodes, so each has its own, and at most one is bound; use two names, or accept this \
-             with scope=node",
+             nodes, so each has its own, and at most one is bound; use two names{or}",
             service.spec.name, other.spec.name
         ))
     };

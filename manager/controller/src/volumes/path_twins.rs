@@ -48,12 +48,17 @@ pub(super) fn check(
 
 /// Returns a warning for each twin in another project, which may be this one under its former name,
 /// and for each twin in its own stack if the cluster does not refuse them all.
-pub(crate) fn notices(state: &State, spec: &ServiceSpec) -> Vec<String> {
+pub(super) fn notices(state: &State, spec: &ServiceSpec) -> Vec<String> {
     let is_of_other_project = |other: &ServiceSpec| {
-        other.in_project && stack::name(&other.labels) != stack::name(&spec.labels)
+        spec.in_project
+            && other.in_project
+            && stack::name(&other.labels) != stack::name(&spec.labels)
     };
-    let is_tolerated =
-        |other: &ServiceSpec| !state.prevents_second_writers() && could_be_renamed(spec, other);
+    let is_tolerated = |other: &ServiceSpec| {
+        !state.prevents_second_writers()
+            && stack::name(&spec.labels).is_some()
+            && could_be_renamed(spec, other)
+    };
     let notice = |(other, path): (&ServiceSpec, String)| {
         format!(
             "{} and {} run the same program on {path}, and both write it",

@@ -163,7 +163,8 @@ pub fn twins<'a>(
                     && other.spec.container.has_program_of(&service.spec.container)
                     && subpath_at(other, mount.1) == subpath_at(service, mount.1)
                     && (covers(&service.spec, &other.spec)
-                        || !has_own_copies(state, &service.spec, &other.spec))
+                        || !has_own_copies(state, &service.spec, &other.spec)
+                        || apart::share_a_node(state, service, other))
             });
             others.map(move |other| (&**other, mount.0))
         },

@@ -129,3 +129,30 @@ fn restore_spares_the_member_that_survives() {
     assert_eq!(sh("weft exec s_p2.1 ls /data").ok(), "p2");
     assert_eq!(sh("weft service ps -q s_p3").ok(), task);
 }
+
+#[test]
+fn restore_of_one_member_never_replaces_the_files_of_another() {
+    let lab = lose_member("apart-overwrite", 3);
+    let sh = |script: &str| shell(&lab, 1, script);
+    sh("weft volume restore data p2.tar").refused(1, &["s_p2, s_p3 each have a volume", "--node"]);
+}
+
+#[test]
+fn members_without_a_binding_are_saved_and_restored_by_their_nodes() {
+    let lab = labelled("apart-unbound", 3);
+    let sh = |script: &str| shell(&lab, 1, script);
+    deploy(&lab, &[member("p1", "m1"), member("p2", "m2")]).ok();
+    runs_on(&lab, "p1", "n1");
+    runs_on(&lab, "p2", "n2");
+    sh("weft exec s_p1.1 touch /data/p1; weft exec s_p2.1 touch /data/p2").ok();
+    shows(&lab, "weft volume backup data -o any.tar 2>&1 || true", "choose one with --node");
+    sh("weft volume backup --node n2 data -o p2.tar").ok();
+
+    lab.host(2).kill9();
+    shows(&lab, "weft node ls", "Down");
+    sh("weft node rm --force n2; weft node update --label-add m2=y n3").ok();
+    sh("weft volume restore --node n3 data p2.tar").ok();
+    runs_on(&lab, "p2", "n3");
+    assert_eq!(sh("weft exec s_p1.1 ls /data; weft exec s_p2.1 ls /data").ok(), "p1\np2");
+    sh("weft volume move --plan data n1").refused(1, &["it has the data of s_p1"]);
+}

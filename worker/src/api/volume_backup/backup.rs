@@ -77,9 +77,12 @@ impl Backup {
     async fn make(&mut self) -> Result<(), Status> {
         let (name, mode) = (self.volume.name.clone(), self.mode);
         let users = users::of(&self.sources, &name).await?;
+        let has_task = users.iter().any(|user| user.service.is_some());
         let check = move |all: &Volumes| Ok(unnamed::check(all, &name, &users, mode));
         self.summary.notices.extend(on_volumes(&self.sources, check).await??);
-        self.note_stale_copy();
+        if !has_task {
+            self.note_stale_copy();
+        }
         if self.mode == BackupMode::Live {
             return self.pack(self.volume.mountpoint.clone()).await;
         }
