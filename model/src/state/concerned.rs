@@ -107,7 +107,12 @@ impl State {
         let mounts =
             services.iter().flat_map(Pair::any).any(|it| !it.spec.container.mounts.is_empty());
         let keeps = |node: &Node| next.bindings_to(node.id).next().is_some();
+        // The other nodes decide whether a service can run only on the one with its copy.
+        let has_other_nodes = nodes
+            .iter()
+            .any(|node| node.both().is_none_or(|(old, new)| old.spec.labels != new.spec.labels));
         if mounts
+            || has_other_nodes
             || !self.has_same_volumes(next)
             || nodes.iter().flat_map(Pair::any).any(|it| keeps(it))
         {

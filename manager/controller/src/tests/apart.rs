@@ -21,6 +21,7 @@ use crate::{
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Kind {
+    /// The members are declared as such.
     Path,
     /// The members are deployed together, so that no copy is bound.
     Volume,
@@ -66,6 +67,9 @@ fn create(world: &mut World, kind: Kind, member: u8) {
     world.other(member, 1, |spec| {
         spec.container.args.push(format!("--server-id={member}"));
         spec.container.mounts = vec![mount];
+        if kind == Kind::Path {
+            spec.member_of = "db".to_owned();
+        }
         constrain(spec, member);
     });
 }
@@ -413,4 +417,25 @@ fn services_that_a_label_has_parted_may_meet_again() {
         world.finish();
         assert_eq!(nodes(&world), [Some(node_id(1)), Some(node_id(node))]);
     }
+}
+
+#[test]
+fn member_may_get_other_constraints_that_keep_it_apart() {
+    let mut world = members(Kind::Path);
+    let elsewhere = "node.hostname!=n1".parse().unwrap();
+    assert!(update(&mut world, 2, |spec| spec.placement.constraints = vec![elsewhere]));
+}
+
+#[test]
+fn undeclared_services_may_meet_on_a_path_and_are_named_unless_it_is_marked() {
+    let mut world = members(Kind::Path);
+    assert!(!update(&mut world, 2, |spec| constrain(spec, 1)));
+    assert!(update(&mut world, 2, |spec| spec.member_of.clear()));
+    move_second_label(&mut world, 1);
+    assert_eq!(nodes(&world), [Some(node_id(1)); 2]);
+    assert_eq!(apart::hazards(&world.state, service(&world, 2)).len(), 1);
+    assert!(update(&mut world, 2, |spec| {
+        spec.labels.insert(weft_model::stack::ANY_NODE.to_owned(), "true".to_owned());
+    }));
+    assert!(apart::hazards(&world.state, service(&world, 2)).is_empty());
 }

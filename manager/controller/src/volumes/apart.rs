@@ -9,7 +9,8 @@ use std::collections::BTreeSet;
 use weft_model::{
     NodeId, Rejected, Service, State, Task,
     object::Slot,
-    spec::{Access, Constraint, ContainerSpec, Mount, ServiceSpec, VolumeScope},
+    spec::{Access, Constraint, Mount, ServiceSpec, VolumeScope},
+    stack,
 };
 
 use super::{Obstacle, copies, has_started, is_shared, kinds, node_name};
@@ -37,8 +38,9 @@ impl std::fmt::Display for Data {
     }
 }
 
-/// Returns the data that a container writes and expects no other to write.
-fn written(state: &State, container: &ContainerSpec) -> BTreeSet<Data> {
+/// Returns the data that a service writes and expects no other to write.
+fn written(state: &State, spec: &ServiceSpec) -> BTreeSet<Data> {
+    let container = &spec.container;
     let volumes = container.mounts.iter().filter_map(|mount| {
         let Mount::Volume { name, subpath, access, scope, labels, .. } = mount else { return None };
         let is_private = name.is_empty()
@@ -51,7 +53,10 @@ fn written(state: &State, container: &ContainerSpec) -> BTreeSet<Data> {
         is_data.then(|| Data::Volume { name: name.clone(), subpath: subpath.clone() })
     });
     let paths = host_paths::paths(container);
-    volumes.chain(host_paths::written(&paths).cloned().map(Data::Path)).collect()
+    let label = spec.labels.get(stack::ANY_NODE);
+    let are_local = label.is_none_or(|value| !value.eq_ignore_ascii_case("true"));
+    let local = host_paths::written(&paths).filter(|_| are_local);
+    volumes.chain(local.cloned().map(Data::Path)).collect()
 }
 
 fn is_single_writer(spec: &ServiceSpec) -> bool {
@@ -73,6 +78,12 @@ fn have_different_pins(one: &ServiceSpec, other: &ServiceSpec) -> bool {
     has_own_pin(one, other) && has_own_pin(other, one)
 }
 
+fn are_declared_members(one: &ServiceSpec, other: &ServiceSpec) -> bool {
+    !one.member_of.is_empty()
+        && one.member_of == other.member_of
+        && stack::name(&one.labels) == stack::name(&other.labels)
+}
+
 /// Returns whether two services could be members of one database. Those often have their number in
 /// an argument, such as `--server-id=2`.
 fn run_same_program(one: &ServiceSpec, other: &ServiceSpec) -> bool {
@@ -80,8 +91,7 @@ fn run_same_program(one: &ServiceSpec, other: &ServiceSpec) -> bool {
         let words = spec.container.command().into_iter();
         Vec::from_iter(words.map(|word| word.replace(|letter: char| letter.is_ascii_digit(), "")))
     };
-    let are_members = !one.member_of.is_empty() && one.member_of == other.member_of;
-    are_members
+    are_declared_members(one, other)
         || (one.container.image_name() == other.container.image_name()
             && without_digits(one) == without_digits(other))
 }
@@ -95,8 +105,8 @@ fn common_data(state: &State, one: &ServiceSpec, other: &ServiceSpec) -> Option<
     if !are_alike {
         return None;
     }
-    let own = written(state, &one.container);
-    let theirs = written(state, &other.container);
+    let own = written(state, one);
+    let theirs = written(state, other);
     // Unrelated databases with one image may have a path for logs or backups in common.
     let mut common = own.intersection(&theirs);
     common.find(|data| own == theirs || matches!(data, Data::Volume { .. })).cloned()
@@ -117,6 +127,17 @@ fn counterparts<'a>(
 ) -> impl Iterator<Item = (&'a Service, Data)> {
     let others = may_have_counterparts(spec).then(|| state.services()).into_iter().flatten();
     others.filter_map(move |other| Some((&**other, contested(state, spec, &other.spec)?)))
+}
+
+/// Returns the counterparts that must not be met. A host path may be on a network file system, which
+/// the managers do not know, so it counts only for declared members.
+fn excluded<'a>(
+    state: &'a State,
+    spec: &'a ServiceSpec,
+) -> impl Iterator<Item = (&'a Service, Data)> {
+    counterparts(state, spec).filter(|(other, data)| {
+        matches!(data, Data::Volume { .. }) || are_declared_members(spec, &other.spec)
+    })
 }
 
 fn started_tasks<'a>(state: &'a State, service: &Service) -> impl Iterator<Item = &'a Task> {
@@ -171,7 +192,7 @@ pub(crate) fn occupant<'a>(
     if own_node == Some(node) {
         return None;
     }
-    counterparts(state, &service.spec).find(|(other, data)| {
+    excluded(state, &service.spec).find(|(other, data)| {
         let is_there = is_live_on(state, other, node) || last_node(state, other) == Some(node);
         // Without tasks, as after `stack rm`, only the copies of a volume show that they were apart.
         let having = match data {
@@ -199,13 +220,14 @@ pub(crate) fn occupant<'a>(
 pub(super) fn check(state: &State, spec: &ServiceSpec) -> Result<(), Rejected> {
     let present = state.service_named(&spec.name).filter(|_| state.prevents_second_writers());
     let Some(present) = present else { return Ok(()) };
-    for (other, data) in counterparts(state, &present.spec) {
+    for (other, data) in excluded(state, &present.spec) {
         let were_apart = !have_met(state, present, other)
             && last_node(state, other).is_some()
             && (last_node(state, present).is_some() || is_apart(state, &other.spec, &present.spec));
         if !were_apart
-            || !written(state, &spec.container).contains(&data)
+            || !written(state, spec).contains(&data)
             || contested(state, spec, &other.spec).is_some()
+            || (is_apart(state, spec, &other.spec) && is_apart(state, &other.spec, spec))
         {
             continue;
         }
@@ -283,9 +305,15 @@ pub fn hazards(state: &State, service: &Service) -> Vec<Obstacle> {
                 node_name(state, node),
                 other.spec.name
             );
+            let mark = match data {
+                Data::Volume { .. } => "mark the volume as shared".to_owned(),
+                Data::Path(_) => {
+                    format!("weft service update --label-add {}=true {name}", stack::ANY_NODE)
+                }
+            };
             let hint = format!(
                 "weft service scale {name}=0, and correct the labels or constraints; if both may \
-                 write the same files, scale it to 1 again"
+                 write the same files: {mark}"
             );
             Obstacle { reason, hint }
         })
@@ -294,7 +322,7 @@ pub fn hazards(state: &State, service: &Service) -> Vec<Obstacle> {
     let former = service.previous.iter().flat_map(|previous| counterparts(state, previous));
     let mut all = Vec::from_iter(counterparts(state, &service.spec).chain(former));
     let mut seen = BTreeSet::new();
-    let own = written(state, &service.spec.container);
+    let own = written(state, &service.spec);
     all.retain(|(other, data)| own.contains(data) && seen.insert(other.id));
     all.into_iter().filter_map(describe).collect()
 }

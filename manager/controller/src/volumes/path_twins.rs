@@ -7,7 +7,7 @@ use weft_model::{
     stack,
 };
 
-use super::sharing::may_write_apart;
+use super::{apart, sharing::may_write_apart};
 use crate::{
     constraints::{covers, is_apart},
     host_paths::{paths, written},
@@ -24,13 +24,16 @@ pub(super) fn check(
     }
     let present = state.service_named(&spec.name).filter(|present| is_single(&present.spec));
     // The program does not count here: two services may get a new one, one after the other.
-    let writes_already = |path: &String| {
-        present
-            .is_some_and(|present| written(&paths(&present.spec.container)).any(|old| old == path))
+    let writes_already = |other: &ServiceSpec, path: &String| {
+        present.zip(state.service_named(&other.name)).is_some_and(|(present, other)| {
+            let had_own = may_write_apart(state, &present.spec, &other.spec)
+                && !apart::have_met(state, present, other);
+            !had_own && written(&paths(&present.spec.container)).any(|old| old == path)
+        })
     };
     let mut twins = of(state, spec).filter(|(other, path)| {
         could_be_renamed(spec, other)
-            && !writes_already(path)
+            && !writes_already(other, path)
             && !is_deployed_with(other)
             && !may_write_apart(state, spec, other)
             && !state.tolerates_second_writer(spec, other)

@@ -10,10 +10,12 @@ struct Member<'a> {
     source: &'a str,
     label: &'a str,
     seconds: &'a str,
+    /// Further keys, each with a comma after it.
+    keys: &'a str,
 }
 
 fn member<'a>(name: &'a str, label: &'a str) -> Member<'a> {
-    Member { name, source: "data", label, seconds: "1000" }
+    Member { name, source: "data", label, seconds: "1000", keys: "" }
 }
 
 /// Returns a cluster in which the node nX has the label mX.
@@ -26,9 +28,9 @@ fn labelled(name: &str, nodes: usize) -> Lab {
 }
 
 fn deploy(lab: &Lab, members: &[Member<'_>]) -> Output {
-    let describe = |Member { name, source, label, seconds }: &Member<'_>| {
+    let describe = |Member { name, source, label, seconds, keys }: &Member<'_>| {
         format!(
-            "{name}: {{image: $IMAGE, command: sleep {seconds}, stop_grace_period: 100ms, \
+            "{name}: {{{keys} image: $IMAGE, command: sleep {seconds}, stop_grace_period: 100ms, \
              volumes: ['{source}:/data'], deploy: {{update_config: {{monitor: 100ms}}, \
              placement: {{constraints: [node.labels.{label}==y]}}}}}}"
         )
@@ -71,8 +73,9 @@ fn corrected_constraint_does_not_put_a_renamed_service_beside_its_former_name() 
 fn moved_label_puts_no_member_on_the_path_of_another() {
     let lab = labelled("apart-label", 2);
     let source = &host_directory(&lab);
+    let keys = "x-weft-member-of: db,";
     let members =
-        [Member { source, ..member("p1", "m1") }, Member { source, ..member("p2", "m2") }];
+        [member("p1", "m1"), member("p2", "m2")].map(|one| Member { source, keys, ..one });
     deploy(&lab, &members).ok();
     runs_on(&lab, "p1", "n1");
     runs_on(&lab, "p2", "n2");
