@@ -86,7 +86,18 @@ impl BindingService for Api {
             let spared = own_copies::spared(state, name, &others, Some(&node));
             others.retain(|other| !spared.contains_key(other));
             let left = others.iter().map(|other| left_behind(state, name, *other));
-            let notices = left.chain(kept(state, name, &spared)).collect();
+            let mut notices = Vec::from_iter(left.chain(kept(state, name, &spared)));
+            // Backups follow the binding, so a service that runs on its copy keeps it.
+            let stays = state.binding(name).filter(|bound| {
+                let runs_there = |owner: &&Service| {
+                    let mut tasks = state.tasks_of(owner.id);
+                    tasks.any(|task| task.is_live() && task.node == Some(bound.node))
+                };
+                !request.force && spared.get(&bound.node).is_some_and(runs_there)
+            });
+            notices.extend(stays.map(|bound| {
+                format!("volume {name} stays bound to {}", node_name(state, bound.node))
+            }));
             let in_use = spared.into_keys().chain([node.id]).collect();
             let mut commands = stop_users(state, name, &in_use, request.force)?;
             if request.check_only {
@@ -95,6 +106,8 @@ impl BindingService for Api {
             let (mark, markers) = (state.new_mark(name, VolumeStage::Adopted), BTreeSet::new());
             commands.push(Command::UnbindVolume { name: name.clone(), forget: others });
             commands.push(Command::BindVolume { name: name.clone(), node: node.id, mark, markers });
+            // The command before this one lets a copy count that was given up.
+            commands.extend(stays.map(|bound| bind_again(bound)));
             Ok((commands, v1::BindVolumeResponse { notices }))
         };
         let answer = self.manager()?.decide_all(named(&request)?, choice).await?;
@@ -134,15 +147,8 @@ impl BindingService for Api {
             let in_use = spared.into_keys().collect();
             let mut commands = stop_users(state, name, &in_use, request.force)?;
             commands.push(Command::UnbindVolume { name: name.clone(), forget });
-            if let Some(binding) = state.binding(name).filter(|bound| in_use.contains(&bound.node))
-            {
-                commands.push(Command::BindVolume {
-                    name: name.clone(),
-                    node: binding.node,
-                    mark: binding.mark,
-                    markers: binding.markers.clone(),
-                });
-            }
+            let stays = state.binding(name).filter(|bound| in_use.contains(&bound.node));
+            commands.extend(stays.map(|bound| bind_again(bound)));
             Ok((commands, v1::ForgetVolumeResponse { notices }))
         };
         let answer = self.manager()?.decide_all(named(&request)?, choice).await?;
@@ -263,6 +269,15 @@ fn forgotten(state: &State, name: &str, node: NodeId) -> String {
         service.spec.name,
         node_name(state, node)
     )
+}
+
+fn bind_again(binding: &VolumeBinding) -> Command {
+    Command::BindVolume {
+        name: binding.name.clone(),
+        node: binding.node,
+        mark: binding.mark,
+        markers: binding.markers.clone(),
+    }
 }
 
 fn kept(state: &State, name: &str, spared: &BTreeMap<NodeId, &Service>) -> Vec<String> {

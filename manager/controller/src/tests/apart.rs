@@ -16,6 +16,7 @@ use super::{
 };
 use crate::{
     fixtures::node_id,
+    standing::is_away,
     volumes::{apart, forks, has_started, notices, own_copies, writers},
 };
 
@@ -98,7 +99,7 @@ fn members(kind: Kind) -> World {
 fn nodes(world: &World) -> [Option<NodeId>; 2] {
     [1, 2].map(|member| {
         let mut tasks = world.state.tasks_of(id(member));
-        tasks.find(|task| task.is_live() && has_started(task))?.node
+        tasks.find(|task| task.is_live() && has_started(task) && !is_away(&world.state, task))?.node
     })
 }
 
@@ -438,4 +439,38 @@ fn undeclared_services_may_meet_on_a_path_and_are_named_unless_it_is_marked() {
         spec.labels.insert(weft_model::stack::ANY_NODE.to_owned(), "true".to_owned());
     }));
     assert!(apart::hazards(&world.state, service(&world, 2)).is_empty());
+}
+
+#[test]
+fn member_that_crashes_on_its_own_node_may_get_another_command() {
+    let mut world = members(Kind::Volume);
+    toggle_label(&mut world, 2, 1);
+    let running = world.state.tasks_of(id(2)).next().cloned().unwrap();
+    world.report(node_id(2), &running, TaskState::Failed);
+    world.run_controllers();
+    assert_eq!(nodes(&world), [Some(node_id(1)), None]);
+    assert!(update(&mut world, 2, |spec| spec.container.args.push("--repair".to_owned())));
+}
+
+#[test]
+fn failover_between_nodes_that_both_may_use_is_no_hazard() {
+    let mut world = members(Kind::Path);
+    assert!(update(&mut world, 2, |spec| spec.member_of.clear()));
+    toggle_label(&mut world, 1, 2);
+    toggle_label(&mut world, 2, 1);
+    world.set_node(2, NodeState::Down);
+    world.finish();
+    assert_eq!(nodes(&world), [Some(node_id(1)); 2]);
+    assert!(apart::hazards(&world.state, service(&world, 2)).is_empty());
+}
+
+#[test]
+fn services_with_other_data_of_their_own_are_no_members() {
+    let mut world = members(Kind::Volume);
+    for member in [1, 2] {
+        let own = volume(&format!("tenant{member}"));
+        assert!(update(&mut world, member, |spec| spec.container.mounts.push(own)));
+        world.finish();
+    }
+    assert!(update(&mut world, 2, |spec| constrain(spec, 1)));
 }

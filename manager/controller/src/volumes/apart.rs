@@ -107,9 +107,9 @@ fn common_data(state: &State, one: &ServiceSpec, other: &ServiceSpec) -> Option<
     }
     let own = written(state, one);
     let theirs = written(state, other);
-    // Unrelated databases with one image may have a path for logs or backups in common.
-    let mut common = own.intersection(&theirs);
-    common.find(|data| own == theirs || matches!(data, Data::Volume { .. })).cloned()
+    // Unrelated databases with one image may have a place for logs or backups in common.
+    let are_related = own == theirs || are_declared_members(one, other);
+    own.intersection(&theirs).next().filter(|_| are_related).cloned()
 }
 
 /// Like [`common_data`], if the services are counterparts.
@@ -233,7 +233,7 @@ pub(super) fn check(state: &State, spec: &ServiceSpec) -> Result<(), Rejected> {
         }
         // Members that run may get a new command, one after the other.
         let is_held_back = |waiting: &Service, wanted: &ServiceSpec, holder: &Service| {
-            started_tasks(state, waiting).all(|task| !task.is_live())
+            state.tasks_of(waiting.id).any(|task| task.is_live() && task.stuck.is_some())
                 && last_node(state, holder).and_then(|id| state.node(id)).is_some_and(|node| {
                     wanted.placement.constraints.iter().all(|constraint| constraint.allows(node))
                 })
@@ -293,9 +293,11 @@ pub fn hazards(state: &State, service: &Service) -> Vec<Obstacle> {
         return Vec::new();
     }
     let describe = |(other, data): (&Service, Data)| {
-        // Services that have moved together have no such pair of tasks.
+        // Services that have moved together, or that only the scheduler had spread, have no such task.
         let ran_apart = |own: &Task| {
-            !have_met_on(state, service, other, own.node)
+            let former = own.node.and_then(|id| state.node(id));
+            former.is_none_or(|node| !allows(other, node))
+                && !have_met_on(state, service, other, own.node)
                 && started_tasks(state, other).any(|theirs| ran_at_once(own, theirs))
         };
         (is_live_on(state, other, node) && elsewhere().any(ran_apart)).then(|| {

@@ -159,3 +159,21 @@ fn members_without_a_binding_are_saved_and_restored_by_their_nodes() {
     assert_eq!(sh("weft exec s_p1.1 ls /data; weft exec s_p2.1 ls /data").ok(), "p1\np2");
     sh("weft volume move --plan data n1").refused(1, &["it has the data of s_p1"]);
 }
+
+#[test]
+fn restore_for_a_standby_leaves_the_binding_with_the_primary() {
+    let lab = labelled("apart-standby", 2);
+    let sh = |script: &str| shell(&lab, 1, script);
+    deploy(&lab, &[member("p1", "m1")]).ok();
+    runs_on(&lab, "p1", "n1");
+    deploy(&lab, &[member("p1", "m1"), member("p2", "m2")]).ok();
+    runs_on(&lab, "p2", "n2");
+    sh("weft service scale s_p2=0; weft exec s_p1.1 touch /data/first").ok();
+    sh("weft volume backup data -o night.tar").ok();
+    warns(&sh("weft volume restore --node n2 data night.tar"), "stays bound to n1");
+
+    sh("weft exec s_p1.1 touch /data/second; weft volume backup data -o night.tar").ok();
+    sh("tar tf night.tar | grep second").ok();
+    sh("weft service scale s_p2=1").ok();
+    assert_eq!(sh("weft exec s_p2.1 ls /data").ok(), "first");
+}
