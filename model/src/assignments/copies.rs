@@ -45,7 +45,27 @@ impl State {
         if is_forgotten && !self.services().any(|service| is_pinned(service)) {
             return Some(CopyStatus::GivenUp(generation));
         }
-        self.services().any(|it| self.would_mount(it, node, name)).then_some(CopyStatus::Needed)
+        self.services()
+            .any(|service| self.would_mount(service, node, name) || self.lacks_copy(service, name))
+            .then_some(CopyStatus::Needed)
+    }
+
+    /// Returns whether the constraints of a service exclude every copy of a volume that it mounts, as
+    /// after its label has moved. Any of the copies may then be its own.
+    fn lacks_copy(&self, service: &Service, volume: &str) -> bool {
+        let constraints = &service.spec.placement.constraints;
+        let is_mounted = service.spec.container.mounts.iter().any(|mount| {
+            matches!(mount, Mount::Volume { name, scope: VolumeScope::Cluster, .. } if name == volume)
+        });
+        let has_usable_copy = |node: &Node| {
+            let has_copy = node.description.volumes.filled.contains_key(volume)
+                || self.binding(volume).is_some_and(|binding| binding.node == node.id);
+            has_copy && constraints.iter().all(|constraint| constraint.allows(node))
+        };
+        is_mounted
+            && service.spec.mode.replicas().is_some()
+            && !constraints.is_empty()
+            && !self.nodes().any(|node| has_usable_copy(node))
     }
 
     /// Returns whether the node of a binding is seen to have a later copy than this generation.

@@ -107,10 +107,13 @@ impl State {
         let mounts =
             services.iter().flat_map(Pair::any).any(|it| !it.spec.container.mounts.is_empty());
         let keeps = |node: &Node| next.bindings_to(node.id).next().is_some();
-        // The other nodes decide whether a service can run only on the one with its copy.
-        let has_other_nodes = nodes
-            .iter()
-            .any(|node| node.both().is_none_or(|(old, new)| old.spec.labels != new.spec.labels));
+        // A copy is needed or not by the labels and the copies of the other nodes.
+        let has_other_nodes = nodes.iter().any(|node| {
+            node.both().is_none_or(|(old, new)| {
+                old.spec.labels != new.spec.labels
+                    || old.description.volumes.filled != new.description.volumes.filled
+            })
+        });
         if mounts
             || has_other_nodes
             || !self.has_same_volumes(next)

@@ -474,3 +474,44 @@ fn services_with_other_data_of_their_own_are_no_members() {
     }
     assert!(update(&mut world, 2, |spec| constrain(spec, 1)));
 }
+
+#[test]
+fn copy_of_a_stopped_member_is_needed_until_its_new_node_has_one() {
+    let mut world = members(Kind::BoundVolume(1));
+    assert!(update(&mut world, 2, |spec| spec.mode = Mode::Replicated { replicas: 0 }));
+    move_second_label(&mut world, 3);
+    let status =
+        |world: &World| world.state.copies_on(world.state.node(node_id(2)).unwrap()).remove("data");
+    assert_eq!(status(&world), Some(CopyStatus::Needed));
+    let before = world.state.clone();
+    report_copy(&mut world, 3, "data", 0);
+    assert_eq!(status(&world), None);
+    assert!(before.concerned(&world.state).includes(node_id(2)));
+}
+
+#[test]
+fn update_that_pins_a_member_can_be_rolled_back() {
+    let mut world = members(Kind::Path);
+    world.describe(1, |node| node.compatibility = Some(3));
+    assert!(update(&mut world, 2, |spec| spec.placement.constraints.clear()));
+    world.finish();
+    world.describe(1, |node| node.compatibility = Some(schema::LEVEL));
+    assert!(update(&mut world, 2, |spec| constrain(spec, 2)));
+    assert!(update(&mut world, 2, |spec| spec.placement.constraints.clear()));
+}
+
+#[test]
+fn path_with_the_name_of_the_service_is_its_own() {
+    let mut world = members(Kind::Path);
+    for member in [1, 2] {
+        assert!(update(&mut world, member, |spec| {
+            let [Mount::Bind { source, .. }] = &mut spec.container.mounts[..] else {
+                unreachable!()
+            };
+            *source = "/srv/{{.Service.Name}}".to_owned();
+        }));
+        world.finish();
+    }
+    move_second_label(&mut world, 1);
+    assert_eq!(nodes(&world), [Some(node_id(1)); 2]);
+}

@@ -38,16 +38,20 @@ impl std::fmt::Display for Data {
     }
 }
 
+/// Returns whether a template gives each service another name or path.
+fn is_private(template: &str) -> bool {
+    [".Service", ".Task.ID", ".Task.Name"].iter().any(|field| template.contains(field))
+}
+
 /// Returns the data that a service writes and expects no other to write.
 fn written(state: &State, spec: &ServiceSpec) -> BTreeSet<Data> {
     let container = &spec.container;
     let volumes = container.mounts.iter().filter_map(|mount| {
         let Mount::Volume { name, subpath, access, scope, labels, .. } = mount else { return None };
-        let is_private = name.is_empty()
-            || [".Service", ".Task.ID", ".Task.Name"].iter().any(|field| name.contains(field));
         let is_data = *access == Access::ReadWrite
             && *scope == VolumeScope::Cluster
-            && !is_private
+            && !name.is_empty()
+            && !is_private(name)
             && !is_shared(labels)
             && !kinds::is_on_all_nodes(state, mount);
         is_data.then(|| Data::Volume { name: name.clone(), subpath: subpath.clone() })
@@ -55,7 +59,7 @@ fn written(state: &State, spec: &ServiceSpec) -> BTreeSet<Data> {
     let paths = host_paths::paths(container);
     let label = spec.labels.get(stack::ANY_NODE);
     let are_local = label.is_none_or(|value| !value.eq_ignore_ascii_case("true"));
-    let local = host_paths::written(&paths).filter(|_| are_local);
+    let local = host_paths::written(&paths).filter(|path| are_local && !is_private(path));
     volumes.chain(local.cloned().map(Data::Path)).collect()
 }
 
@@ -221,10 +225,15 @@ pub(super) fn check(state: &State, spec: &ServiceSpec) -> Result<(), Rejected> {
     let present = state.service_named(&spec.name).filter(|_| state.prevents_second_writers());
     let Some(present) = present else { return Ok(()) };
     for (other, data) in excluded(state, &present.spec) {
+        // The update that has made them counterparts can be taken back.
+        let is_rollback = present.previous.as_ref().is_some_and(|previous| {
+            previous.placement == spec.placement && !have_different_pins(previous, &other.spec)
+        });
         let were_apart = !have_met(state, present, other)
             && last_node(state, other).is_some()
             && (last_node(state, present).is_some() || is_apart(state, &other.spec, &present.spec));
         if !were_apart
+            || is_rollback
             || !written(state, spec).contains(&data)
             || contested(state, spec, &other.spec).is_some()
             || (is_apart(state, spec, &other.spec) && is_apart(state, &other.spec, spec))
