@@ -85,7 +85,11 @@ impl BindingService for Api {
             others.remove(&node.id);
             let spared = own_copies::spared(state, name, &others, Some(&node));
             others.retain(|other| !spared.contains_key(other));
-            let left = others.iter().map(|other| left_behind(state, name, *other));
+            let owners = own_copies::all(state, name);
+            let left = others.iter().map(|other| match owners.contains_key(other) {
+                true => forgotten(state, name, *other),
+                false => left_behind(state, name, *other),
+            });
             let mut notices = Vec::from_iter(left.chain(kept(state, name, &spared)));
             // Backups follow the binding, so a service that runs on its copy keeps it.
             let stays = state.binding(name).filter(|bound| {

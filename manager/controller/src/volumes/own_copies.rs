@@ -9,7 +9,7 @@ use super::{apart, copies, sharing::constrained_writers, used_on};
 use crate::constraints::{allows, is_apart};
 
 /// Returns the nodes on which a service has a volume apart from another one, with that service.
-pub(crate) fn all<'a>(state: &'a State, name: &'a str) -> BTreeMap<NodeId, &'a Service> {
+pub fn all<'a>(state: &'a State, name: &'a str) -> BTreeMap<NodeId, &'a Service> {
     let writers = Vec::from_iter(constrained_writers(state, name));
     let mut owners = BTreeMap::new();
     if writers.len() < 2 {

@@ -177,3 +177,15 @@ fn restore_for_a_standby_leaves_the_binding_with_the_primary() {
     sh("weft service scale s_p2=1").ok();
     assert_eq!(sh("weft exec s_p2.1 ls /data").ok(), "first");
 }
+
+#[test]
+fn bind_on_a_node_without_a_label_advises_deleting_no_copy_of_a_member() {
+    let lab = labelled("apart-unlabelled", 3);
+    let sh = |script: &str| shell(&lab, 1, script);
+    deploy(&lab, &[member("p2", "m2"), member("p3", "m3")]).ok();
+    runs_on(&lab, "p2", "n2");
+    runs_on(&lab, "p3", "n3");
+    let bound = sh("weft volume create data; weft volume bind --force data n1");
+    warns(&bound, "s_p2 can run only on n2");
+    assert!(!bound.stderr.contains("volume rm"), "{bound}");
+}
