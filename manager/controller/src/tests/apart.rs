@@ -501,17 +501,19 @@ fn update_that_pins_a_member_can_be_rolled_back() {
 }
 
 #[test]
-fn path_with_the_name_of_the_service_is_its_own() {
-    let mut world = members(Kind::Path);
-    for member in [1, 2] {
-        assert!(update(&mut world, member, |spec| {
-            let [Mount::Bind { source, .. }] = &mut spec.container.mounts[..] else {
-                unreachable!()
-            };
-            *source = "/srv/{{.Service.Name}}".to_owned();
-        }));
-        world.finish();
+fn path_that_differs_by_service_or_node_makes_no_members() {
+    for template in ["/srv/{{.Service.Name}}", "/srv/{{.Node.Hostname}}"] {
+        let mut world = members(Kind::Path);
+        for member in [1, 2] {
+            assert!(update(&mut world, member, |spec| {
+                let [Mount::Bind { source, .. }] = &mut spec.container.mounts[..] else {
+                    unreachable!()
+                };
+                *source = template.to_owned();
+            }));
+            world.finish();
+        }
+        move_second_label(&mut world, 1);
+        assert_eq!(nodes(&world), [Some(node_id(1)); 2], "{template}");
     }
-    move_second_label(&mut world, 1);
-    assert_eq!(nodes(&world), [Some(node_id(1)); 2]);
 }

@@ -38,9 +38,9 @@ impl std::fmt::Display for Data {
     }
 }
 
-/// Returns whether a template gives each service another name or path.
+/// Returns whether a template gives each service, task or node another name or path.
 fn is_private(template: &str) -> bool {
-    [".Service", ".Task.ID", ".Task.Name"].iter().any(|field| template.contains(field))
+    [".Service", ".Node", ".Task.ID", ".Task.Name"].iter().any(|field| template.contains(field))
 }
 
 /// Returns the data that a service writes and expects no other to write.
