@@ -34,11 +34,11 @@ pub enum ProposeError {
 pub struct Done {
     /// Created or changed object.
     pub applied: Applied,
-    /// State that includes the change.
+    /// State right after the write of the change. A later one may no longer have its object.
     pub state: Arc<State>,
 }
 
-type Answer = Result<Applied, ProposeError>;
+type Answer = Result<Done, ProposeError>;
 type Choice = Box<dyn FnOnce(&State) -> Result<Vec<Command>, Rejected> + Send>;
 
 struct Waiting {
@@ -89,9 +89,7 @@ impl LocalStore {
         lock(&self.inner.waiting).push(Waiting { request, choose: Box::new(choose), tell });
         let inner = Arc::clone(&self.inner);
         weft_proto::task::spawn_blocking(move || inner.write());
-        let answer = told.await.map_err(|_| ProposeError::Ending)?;
-        // The state was published before the answer.
-        Ok(Done { applied: answer?, state: self.state() })
+        told.await.map_err(|_| ProposeError::Ending)?
     }
 
     /// Applies one command.
@@ -107,7 +105,8 @@ impl LocalStore {
         let (tell, mut told) = oneshot::channel();
         lock(&self.inner.waiting).push(Waiting { request: None, choose: Box::new(choose), tell });
         self.inner.write();
-        told.try_recv().map_err(|_| ProposeError::Ending)?
+        let done = told.try_recv().map_err(|_| ProposeError::Ending)??;
+        Ok(done.applied)
     }
 }
 
@@ -143,11 +142,14 @@ impl Inner {
                 *shown = Arc::new(state.clone());
             });
         }
+        let saved = Arc::clone(&self.state.borrow());
         for (tell, answer) in answers {
             // An answer based on unsaved state may be wrong, too.
             let answer = match &failed {
                 Some(error) => Err(ProposeError::Log(Arc::clone(error))),
-                None => answer.map_err(ProposeError::Rejected),
+                None => answer
+                    .map(|applied| Done { applied, state: Arc::clone(&saved) })
+                    .map_err(ProposeError::Rejected),
             };
             // Fails if the caller was cancelled.
             let _ = tell.send(answer);

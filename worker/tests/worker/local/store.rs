@@ -1,7 +1,7 @@
 //! Tests of the store: acknowledged changes are on disk, and rejected or repeated requests change
 //! nothing.
 
-use std::{path::Path, sync::Arc};
+use std::{path::Path, pin::pin, sync::Arc};
 
 use weft_ipam::default_pools;
 use weft_model::{
@@ -76,4 +76,28 @@ async fn rejected_change_has_no_effect_and_retry_gets_the_first_result() {
     // Request IDs are saved, too.
     let again = after.propose(request(), network("shop")).await.unwrap();
     assert_eq!(first.applied, again.applied);
+}
+
+/// A container with `--rm` can end and be removed before the caller that started it runs again.
+#[tokio::test]
+async fn slow_caller_gets_the_state_of_its_own_change() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = LocalStore::open(directory.path()).unwrap();
+    let (resume, paused) = std::sync::mpsc::channel();
+    let create = move |state: &State| {
+        paused.recv().unwrap();
+        network("shop")(state)
+    };
+    let mut slow_call = pin!(store.propose(None, create));
+    assert!(futures::poll!(&mut slow_call).is_pending());
+    resume.send(()).unwrap();
+
+    let mut states = store.watch();
+    let created = states.wait_for(|state| state.networks().count() == 1).await.unwrap().clone();
+    let id = created.networks().next().unwrap().id;
+    store.command(Command::RemoveNetwork { id }).await.unwrap();
+
+    let done = slow_call.await.unwrap();
+    assert!(done.state.network(id).is_some());
+    assert!(store.state().network(id).is_none());
 }
