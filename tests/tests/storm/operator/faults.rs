@@ -61,6 +61,11 @@ impl World {
                 self.nodes().map_or(true, |(_, all)| all.iter().any(|it| it.status == "Down"))
             }),
             ["hang"] => {
+                // Weft cannot tell a page that it has never seen answer from a long poll.
+                if was_calm && let Ok((_, nodes)) = self.nodes() {
+                    let visit = self.visit(&nodes);
+                    self.log(&format!("  the last visit before the hang: {visit:?}"));
+                }
                 self.hang(true);
                 self.harms.extend(HOSTS.map(|n| (n, Harm::Hanging)));
             }
