@@ -11,7 +11,11 @@ use std::{
 };
 
 use rand::RngExt as _;
-use weft_model::spec::{Availability, Role};
+use tonic::Code;
+use weft_model::{
+    NodeId,
+    spec::{Availability, Role},
+};
 use weft_proto::v1::{self, RemoveNodeRequest, UpdateNodeRequest};
 
 use super::{
@@ -153,13 +157,20 @@ impl Operator {
     /// later.
     async fn update(&mut self, host: HostId, what: &str, change: UpdateNodeRequest) {
         let what = format!("{what} {}", host_name(host));
-        let node = self.caller.expected.entries().nodes[&host].node.to_string();
+        let node = self.caller.expected.entries().nodes[&host].node;
         let request = self.caller.new_request_id();
         let call = |request_id| {
-            Call::UpdateNode(UpdateNodeRequest { node: node.clone(), request_id, ..change.clone() })
+            let node = node.to_string();
+            Call::UpdateNode(UpdateNodeRequest { node, request_id, ..change.clone() })
         };
-        while let Outcome::Refused { .. } = self.caller.call_as(request.clone(), &what, call).await
+        while let Outcome::Refused { status, .. } =
+            self.caller.call_as(request.clone(), &what, call).await
         {
+            // A random fault can start a wiped machine early. It replaces only a worker, so the
+            // demotion was carried out, and its answer was lost.
+            if status.code() == Code::NotFound && self.successor(host, node).is_some() {
+                return;
+            }
             tokio::time::sleep(RETRY).await;
         }
     }
@@ -197,10 +208,9 @@ impl Operator {
             self.remove(host, node).await;
         }
         self.fault_queue.push(Fault::Start(host));
-        let (disk, _) = &self.machines[usize::from(host) - 1];
         let new_node = loop {
-            match disk.member().filter(|member| member.node != node.node) {
-                Some(member) => break member.node,
+            match self.successor(host, node.node) {
+                Some(successor) => break successor,
                 None => tokio::time::sleep(RETRY).await,
             }
         };
@@ -209,6 +219,12 @@ impl Operator {
             *entry = NodeEntry { node: new_node, role: Role::Worker, availability };
         });
         self.caller.note(format!("{} is replaced", host_name(host)));
+    }
+
+    /// Returns the node that has joined from a host in place of `former`.
+    fn successor(&self, host: HostId, former: NodeId) -> Option<NodeId> {
+        let (disk, _) = &self.machines[usize::from(host) - 1];
+        disk.member().map(|member| member.node).filter(|node| *node != former)
     }
 
     async fn remove(&mut self, host: HostId, node: NodeEntry) {
