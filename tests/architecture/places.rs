@@ -33,8 +33,8 @@ const PURE: &[&str] = &[
     "overlay/src/plan/",
     // The planner's rules for each kind. Observations only use the socket that they are given.
     "overlay/src/kernel/state/",
-    "dns/src/zone.rs",
-    "dns/src/resolve.rs",
+    "overlay/dns/src/zone.rs",
+    "overlay/dns/src/resolve.rs",
 ];
 /// Text that pure code must not contain, with the reason.
 const IMPURE: &[(&str, &str)] = &[
