@@ -18,7 +18,7 @@ const APART: &[(&str, &str)] = &[
     ("worker", "client"),
     ("worker/runtime", "overlay"),
     ("manager/controller", "proto"),
-    ("docker/types", "client"),
+    ("base/docker-types", "client"),
     ("cli", "daemon"),
 ];
 

@@ -27,7 +27,7 @@ const NOWHERE: &[(&str, &str)] = &[
 /// maps.
 const PURE: &[&str] = &[
     "ipam/src/",
-    "model/src/",
+    "base/model/src/",
     "manager/controller/src/",
     "manager/health/src/",
     "overlay/src/plan/",

@@ -151,7 +151,7 @@ fn dockers_container_keeps_every_field() {
         }
         read::request(body, Create::into_proto).unwrap().0
     });
-    let files = "docker/types/src/json/container/settings.rs, show.rs and create.rs";
+    let files = "base/docker-types/src/json/container/settings.rs, show.rs and create.rs";
     let lacks = &[
         ("name", "it is in the URL"),
         ("container.secrets container.configs", "Docker has them for services only"),
@@ -166,7 +166,7 @@ fn dockers_service_keeps_every_field() {
         read::request(body, |body: ServiceSpec, report| body.apply(&mut spec, report)).unwrap();
         spec
     });
-    let files = "docker/types/src/json/container_spec.rs or service_spec.rs";
+    let files = "base/docker-types/src/json/container_spec.rs or service_spec.rs";
     let lacks = &[
         PIN,
         (
