@@ -13,12 +13,12 @@ const PAGE: &str = "docs/development/architecture.md";
 const APART: &[(&str, &str)] = &[
     ("manager", "worker"),
     ("manager", "overlay"),
-    ("manager", "client"),
+    ("manager", "clients/rust"),
     ("worker", "manager/store"),
-    ("worker", "client"),
+    ("worker", "clients/rust"),
     ("worker/runtime", "overlay"),
     ("manager/controller", "proto"),
-    ("base/docker-types", "client"),
+    ("base/docker-types", "clients/rust"),
     ("cli", "daemon"),
 ];
 

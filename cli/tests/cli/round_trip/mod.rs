@@ -130,8 +130,8 @@ fn stack_file_sets_every_field() {
     Converter { project, stack, purpose, deployment: &mut all, warnings: &mut warnings }
         .convert()
         .unwrap();
-    assert_eq!(warnings, [], "a new key needs its entry in compose/src/keys.rs");
-    let files = "stackfile/src/container.rs, with its key in compose/src/keys.rs and in \
+    assert_eq!(warnings, [], "a new key needs its entry in clients/compose/src/keys.rs");
+    let files = "clients/stackfile/src/container.rs, with its key in clients/compose/src/keys.rs and in \
                  STACK_FILE of the sample";
     Syntax { name: "a stack file", files, lacks: &[PIN, DECLINED, OF_DOCKER] }
         .check(&services(), &all.request.services);
