@@ -19,7 +19,7 @@ const APART: &[(&str, &str)] = &[
     ("worker/runtime", "overlay"),
     ("manager/controller", "proto"),
     ("base/docker-types", "clients/rust"),
-    ("cli", "daemon"),
+    ("weft/cli", "weft/daemon"),
 ];
 
 /// Returns the folder of each crate of the program, with those of the crates that it uses.
@@ -65,7 +65,7 @@ fn crates_have_the_dependencies_in_the_table() {
 #[test]
 fn only_the_binary_depends_on_the_command_line() {
     let found = dependencies();
-    let users: Vec<_> = found.keys().filter(|folder| found[*folder].contains("cli")).collect();
+    let users: Vec<_> = found.keys().filter(|folder| found[*folder].contains("weft/cli")).collect();
     assert_eq!(users, ["weft"]);
 }
 

@@ -5,7 +5,7 @@ use crate::sources::product_lines;
 /// Text that only the files under these paths may contain.
 const PLACES: &[(&str, &[&str])] = &[
     ("openraft::", &["manager/store/"]),
-    ("clap::", &["cli/", "daemon/", "weft/"]),
+    ("clap::", &["weft/cli/", "weft/daemon/", "weft/"]),
     ("prost::", &["proto/"]),
     ("prost_types::", &["proto/"]),
     ("libcontainer::", &["worker/runtime/"]),

@@ -21,7 +21,7 @@ pub(super) const AGENT: &str = "vm-agent";
 pub(super) const LABEL: &str = "weft-lab";
 const PROGRAM: &str = "/.lab/bin/weft";
 const SOCKET: &str = "/run/weft/weft.sock";
-const DAEMON_UNIT: &str = include_str!("../../../deploy/weft.service");
+const DAEMON_UNIT: &str = include_str!("../../../../deploy/weft.service");
 
 /// The node that a VM becomes.
 pub(crate) struct Guest<'a> {

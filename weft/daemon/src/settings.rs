@@ -356,7 +356,7 @@ mod tests {
     use super::*;
 
     /// Configuration file of the package.
-    const EXAMPLE: &str = include_str!("../../deploy/weft.toml");
+    const EXAMPLE: &str = include_str!("../../../deploy/weft.toml");
 
     #[test]
     fn log_filters_of_earlier_releases_select_the_moved_code() {

@@ -65,7 +65,7 @@ fn flags_of_run_set_every_field() {
     let arrived = flags(RUN_FLAGS).map(|flags| {
         run_spec::spec(&parse::<SpecArgs>(&[&["run"], &flags[..], &[IMAGE, COMMAND]])).unwrap()
     });
-    let files = "cli/src/commands/run_spec.rs, with its flag in RUN_FLAGS of the sample";
+    let files = "weft/cli/src/commands/run_spec.rs, with its flag in RUN_FLAGS of the sample";
     Syntax { name: "weft run", files, lacks: &[DECLINED] }.check(&runs(), &arrived);
 }
 
@@ -89,7 +89,7 @@ const SERVICE_FLAGS_LACK: &[(&str, &str)] = &[
 #[test]
 fn flags_of_service_create_set_every_field() {
     let arrived = flags(SERVICE_FLAGS).map(|flags| created(&flags, &[IMAGE, COMMAND]));
-    let files = "cli/src/commands/service_spec.rs, with its flag in SERVICE_FLAGS of the sample";
+    let files = "weft/cli/src/commands/service_spec.rs, with its flag in SERVICE_FLAGS of the sample";
     Syntax { name: "weft service create", files, lacks: SERVICE_FLAGS_LACK }
         .check(&services(), &arrived);
 }
@@ -117,7 +117,7 @@ fn flags_of_service_update_set_every_field() {
         service_spec::update(&mut spec, &changes, |_| None).unwrap();
         spec
     });
-    let files = "cli/src/commands/service_spec.rs, with its flag in SERVICE_FLAGS of the sample";
+    let files = "weft/cli/src/commands/service_spec.rs, with its flag in SERVICE_FLAGS of the sample";
     Syntax { name: "weft service update", files, lacks: SERVICE_FLAGS_LACK }
         .check(&services(), &arrived);
 }

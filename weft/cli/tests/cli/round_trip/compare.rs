@@ -64,7 +64,7 @@ impl Syntax {
     }
 }
 
-pub const TESTS: &str = "cli/tests/cli/round_trip";
+pub const TESTS: &str = "weft/cli/tests/cli/round_trip";
 
 fn contains(group: &str, path: &str) -> bool {
     path.strip_prefix(group).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))

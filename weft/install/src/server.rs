@@ -13,7 +13,7 @@ use crate::{
     source::{DIST_HINT, File, Release, about},
 };
 
-const UNIT: &str = include_str!("../../deploy/weft.service");
+const UNIT: &str = include_str!("../../../deploy/weft.service");
 /// Time for a daemon that listens to answer.
 const ANSWER: Duration = Duration::from_secs(60);
 /// `ufw limit` locks out a client at its sixth connection in 30 seconds.
