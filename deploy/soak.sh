@@ -11,7 +11,6 @@ parts=(
   'guards test(/^guards::.*holds_or_the_user_is_told/)'
   'upgrades test(/^(upgrade|promise|cluster_upgrade|guards)::/)'
   'seeds binary(simulation)'
-  'known-faults binary(storm) & test(/^operator::survey::/)'
   'operator binary(storm) & test(/^operator::/)'
   'moves binary(storm) & test(/^moves::/)'
   'storm binary(storm)'
@@ -52,7 +51,7 @@ for name; do
   # The last part takes the tests that no other filter selects, and there may be none.
   if [ "$name" = rest ]; then empty=pass; else empty=fail; fi
   [ "$name" != packages ] || deploy/setup.sh deb
-  [ "$name" != upgrades ] || for release in 0.1.0 0.2.0 0.3.0 0.4.0; do deploy/release.sh $release; done
+  [ "$name" != upgrades ] || deploy/release.sh
   WEFT_SOAK=1 cargo nextest run --workspace --profile soak --cargo-profile "${PROFILE:-soak}" --run-ignored $ignored \
     --no-tests $empty -E "${filters[$name]}" </dev/null || code=1
 done

@@ -35,8 +35,7 @@ if [ -z "$purge" ] && [ -t 0 ] && is_live; then
   read -rp "Also remove all containers, images, volumes, the cluster membership and $settings? [y/N] " answer || true
   case $answer in y | Y | yes) purge=1 ;; esac
 fi
-# Release 0.1.0 has no reset.
-if is_live && "$program" system reset --help >/dev/null 2>&1; then
+if is_live && [ -x "$program" ]; then
   flags=(--force)
   [ "$purge" = 1 ] || flags+=(--keep-state)
   # The daemon must still run to leave its cluster. The advice to start it again does not apply.

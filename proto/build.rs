@@ -13,8 +13,6 @@ const FILES: &[&str] = &[
     "weft/v1/fault_sync.proto",
     "weft/v1/api.proto",
     "weft/v1/stack.proto",
-    "weft/v1/schedule.proto",
-    "weft/v1/service_actions.proto",
     "weft/v1/container.proto",
     "weft/v1/image.proto",
     "weft/v1/volume_backup.proto",

@@ -19,11 +19,30 @@ pub struct Backup {
     pub state: State,
 }
 
+/// The part of a backup that has the same form in every release.
+#[derive(Deserialize)]
+struct Head {
+    version: String,
+    state: StateHead,
+}
+
+#[derive(Deserialize)]
+struct StateHead {
+    #[serde(default)]
+    level: schema::Level,
+}
+
 /// The file is not a backup, or this release cannot restore it.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
     #[error("{0}")]
     Unreadable(String),
+    #[error(
+        "the backup was written by Weft {}, and this is {}",
+        weft_model::spec::escape(version, 40),
+        schema::VERSION
+    )]
+    Newer { version: String },
     #[error("the backup is encrypted: its unlock key is needed")]
     Locked,
     #[error("the unlock key does not decrypt the backup: {0}")]
@@ -65,7 +84,11 @@ impl Backup {
     /// # Errors
     /// The file is damaged, is not a backup, or comes from a later release with features that this
     /// one lacks.
-    pub fn from_bytes(bytes: &[u8], key: Option<&SecretKey>) -> Result<Self, BackupError> {
+    pub fn from_bytes(
+        bytes: &[u8],
+        key: Option<&SecretKey>,
+        retired_fields: &[&str],
+    ) -> Result<Self, BackupError> {
         let opened;
         let bytes = if seal::is_sealed(bytes) {
             let key = key.ok_or(BackupError::Locked)?;
@@ -74,6 +97,11 @@ impl Backup {
         } else {
             bytes
         };
-        Ok(codec::decode_whole(BACKUP.what, codec::unseal(BACKUP, bytes)?)?)
+        let body = codec::unseal(BACKUP, bytes)?;
+        let Head { version, state } = codec::decode(BACKUP.what, body)?;
+        if state.level > schema::LEVEL {
+            return Err(BackupError::Newer { version });
+        }
+        Ok(codec::decode_whole(BACKUP.what, body, retired_fields)?)
     }
 }

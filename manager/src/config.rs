@@ -8,7 +8,7 @@ use weft_proto::allocator::Allocator;
 
 use crate::{
     clock::{Clock, SystemClock},
-    store::{LogLimits, Timings},
+    store::{LogLimits, Migrations, Timings},
 };
 
 /// How to start a manager. [`ManagerConfig::new`] sets the usual values.
@@ -29,6 +29,8 @@ pub struct ManagerConfig {
     pub seed: [u8; 32],
     pub timings: ManagerTimings,
     pub limits: LogLimits,
+    /// How to read what earlier releases have written; none by default.
+    pub migrations: Migrations<weft_model::State>,
     /// Encryption of the store's files; off by default.
     pub cipher: Cipher,
     /// The plugins of this node; none by default.
@@ -95,6 +97,7 @@ impl ManagerConfig {
             seed: rand::random(),
             timings: ManagerTimings::default(),
             limits: LogLimits::default(),
+            migrations: Migrations::default(),
             cipher: Cipher::default(),
             plugins: None,
             audit: None,

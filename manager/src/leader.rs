@@ -11,6 +11,7 @@ mod heartbeat;
 mod images;
 mod keys;
 mod members;
+mod migration;
 mod plugins;
 mod sites;
 mod trials;
@@ -58,8 +59,16 @@ async fn lead(core: &Arc<Core>, term: u64) {
         flush_proposals(core).await;
     }
     core.in_flight.caught_up(term);
+    if core.store.view().awaits_upgrade() {
+        // Only the members of the cluster may change, so that old ones can be removed.
+        tokio::select! {
+            () = migration::until_decisions_can_begin(core) => {}
+            () = members::run(Arc::clone(core)) => {}
+        }
+    }
     core.health.reset().await;
     let mut scope = JoinSet::new();
+    scope.spawn(migration::run(Arc::clone(core)).boxed());
     scope.spawn(decisions::run(Arc::clone(core)).boxed());
     scope.spawn(sites::run(Arc::clone(core)).boxed());
     scope.spawn(certificates::run(Arc::clone(core)).boxed());

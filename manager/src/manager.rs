@@ -145,10 +145,12 @@ impl Manager {
     /// Creates a store in `config.dir` from the state of a backup, opens it as the only manager of
     /// the cluster, and turns the others into workers.
     pub async fn restore(config: ManagerConfig, mut state: State) -> Result<Self, StartError> {
-        let commands = recovery::doubt_volumes(&state, &[]);
-        state.apply(
-            state.revision(),
-            &Proposal { request: None, now: state.now(), commands, note: None },
+        let commands = recovery::restore_commands(&state, config.node);
+        let (revision, now) = (state.revision(), state.now());
+        (config.migrations.apply)(
+            &mut state,
+            revision,
+            &Proposal { request: None, now, commands, note: None },
         );
         let (backend, address) = (Backend::Disk(config.dir.clone()), config.address.to_string());
         let store = store_config(&config);
@@ -204,7 +206,9 @@ impl Manager {
         backend: Backend,
         transport: impl Transport,
     ) -> Result<Self, StartError> {
-        let store = Store::open_with(store_config(&config), backend, transport).await?;
+        let migrations = config.migrations.clone();
+        let store =
+            Store::open_migrating(store_config(&config), backend, transport, migrations).await?;
         let core = Arc::new(Core::new(config, store, channels));
         let weak = Arc::downgrade(&core);
         core.channels.follow(Box::new(move || Some(weak.upgrade()?.store.view())));

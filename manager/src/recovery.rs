@@ -3,7 +3,6 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use futures::future::join_all;
-use weft_manager_controller::volumes::BINDINGS;
 use weft_model::{
     Command, NodeId, State,
     object::NodeState,
@@ -65,13 +64,27 @@ pub(crate) fn doubt_volumes(state: &State, lost: &[NodeId]) -> Vec<Command> {
     let error = "the cluster was recovered";
     let failed = moves.map(|it| Command::FailMove { id: it.id, error: error.to_owned() });
     let latest = state.bindings().map(|it| it.mark.generation).fold(state.revision(), u64::max);
-    let nodes = state.nodes().filter(|node| state.supports(BINDINGS) && !lost.contains(&node.id));
+    let nodes = state.nodes().filter(|node| !lost.contains(&node.id));
     let described = nodes.map(|node| {
         let mut description = node.description.clone();
         description.volumes.unknown_after = Some(latest);
         Command::DescribeNode { id: node.id, description, raft_incarnation: None }
     });
     failed.chain(described).collect()
+}
+
+/// Returns the commands that prepare the state of a backup for the manager `own`. That node runs this
+/// release now, so that it does not hold back the migration of the state.
+pub(crate) fn restore_commands(state: &State, own: NodeId) -> Vec<Command> {
+    let mut commands = doubt_volumes(state, &[]);
+    for command in &mut commands {
+        if let Command::DescribeNode { id, description, .. } = command
+            && *id == own
+        {
+            weft_model::schema::VERSION.clone_into(&mut description.engine_version);
+        }
+    }
+    commands
 }
 
 /// While this manager leads, sends the managers' addresses to nodes without a session. They may

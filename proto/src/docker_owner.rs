@@ -7,7 +7,7 @@ const PREFIX: &str = "docker/";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DockerOwner<'a> {
     pub endpoint: &'a str,
-    /// The same for all endpoints of a container. Drivers before 0.5.0 gave none.
+    /// The same for all endpoints of a container, if the driver has given one.
     pub sandbox: Option<&'a str>,
 }
 

@@ -22,7 +22,6 @@ pub use prost::Message;
 pub use weft_os::{disk, file, task};
 
 pub mod allocator;
-pub mod compatibility;
 pub mod convert;
 pub mod docker_owner;
 pub mod msgpack;

@@ -1,4 +1,4 @@
-//! Compares the API of earlier releases with the current one: everything that their clients use
+//! Compares the API of the previous release with the current one: everything that its clients use
 //! must keep its name, number and type.
 #![allow(clippy::unwrap_used)]
 
@@ -50,9 +50,19 @@ fn present() -> Schema {
     messages.chain(pool.all_enums().map(|found| enumeration(&found))).chain(services).collect()
 }
 
+/// Returns whether a field is one that only nodes have sent, and whose number is reserved.
+fn is_retired(message: &str, field: &str) -> bool {
+    let pool = DescriptorPool::decode(FILE_DESCRIPTOR_SET).unwrap();
+    let number = field.split(['=', ':']).nth(1).and_then(|number| number.parse().ok());
+    pool.get_message_by_name(message).zip(number).is_some_and(|(message, number)| {
+        message.parent_file().name().ends_with("internal.proto")
+            && message.reserved_ranges().any(|range| range.contains(&number))
+    })
+}
+
 /// With `RECORD=FILE`, also writes the API of this release to that file.
 #[test]
-fn every_part_of_the_api_of_earlier_releases_is_still_there() {
+fn every_part_of_the_api_of_the_previous_release_is_still_there() {
     let (present, nothing) = (present(), BTreeSet::new());
     if let Some(file) = std::env::var_os("RECORD") {
         let own = present.iter().filter(|(name, _)| name.starts_with("weft."));
@@ -63,19 +73,14 @@ fn every_part_of_the_api_of_earlier_releases_is_still_there() {
         std::fs::write(file, lines.collect::<String>()).unwrap();
     }
     let mut lost = Vec::new();
-    let recorded = [
-        include_str!("../src/schema/0.1.0.txt"),
-        include_str!("../src/schema/0.2.0.txt"),
-        include_str!("../src/schema/0.3.0.txt"),
-        include_str!("../src/schema/0.4.0.txt"),
-        include_str!("../src/schema/0.5.0.txt"),
-    ];
-    for line in recorded.into_iter().flat_map(str::lines) {
+    for line in include_str!("../src/schema/previous.txt").lines() {
         let mut words = line.split(' ');
         let name = words.next().unwrap();
         let parts = present.get(name).unwrap_or(&nothing);
         lost.extend(
-            words.filter(|part| !parts.contains(*part)).map(|part| format!("{name} {part}")),
+            words
+                .filter(|part| !parts.contains(*part) && !is_retired(name, part))
+                .map(|part| format!("{name} {part}")),
         );
     }
     assert!(lost.is_empty(), "{lost:#?}");

@@ -1,6 +1,6 @@
 //! The folders that may use certain libraries, and those that must be pure.
 
-use crate::sources::product_lines;
+use crate::sources::{product_files, product_lines, read};
 
 /// Text that only the files under these paths may contain.
 const PLACES: &[(&str, &[&str])] = &[
@@ -78,4 +78,28 @@ fn pure_code_has_no_side_effects() {
             assert!(wrong.is_empty(), "{text}: {reason}: {wrong:#?}");
         }
     }
+}
+
+/// Returns whether a line has the number of one of Weft's releases. An address has a part more.
+fn names_a_release(line: &str) -> bool {
+    let words = line.split(|c: char| !c.is_ascii_digit() && c != '.');
+    words.map(|word| word.trim_end_matches('.')).any(
+        |word| matches!(Vec::from_iter(word.split('.'))[..], ["0", minor, "0"] if minor.len() == 1),
+    )
+}
+
+#[test]
+fn only_migrations_name_a_release() {
+    // CNI numbers its specification alike.
+    let may = ["weft/migrations/", "clients/netplugin/src/cni.rs"];
+    let mut wrong = Vec::new();
+    for file in product_files().filter(|file| !may.iter().any(|path| file.starts_with(path))) {
+        let text = read(&file);
+        let code = text.split("mod tests {").next().unwrap_or_default();
+        wrong.extend(
+            code.lines().filter(|it| names_a_release(it)).map(|it| format!("{file}: {it}")),
+        );
+    }
+    assert!(wrong.is_empty(), "old forms belong in weft/migrations: {wrong:#?}");
+    assert!(names_a_release("// As in 0.4.0.") && !names_a_release("10.0.1.0/24"));
 }

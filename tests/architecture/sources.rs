@@ -33,13 +33,17 @@ pub fn all() -> Vec<String> {
     found
 }
 
-/// Returns the lines of the product's code with their file and number, without comments and tests.
-pub fn product_lines() -> Vec<(String, usize, String)> {
+pub fn product_files() -> impl Iterator<Item = String> {
     let is_test = |file: &String| {
         file.split('/').any(|part| matches!(part, "tests" | "tests.rs" | "benches"))
     };
+    all().into_iter().filter(move |file| !is_test(file))
+}
+
+/// Returns the lines of the product's code with their file and number, without comments and tests.
+pub fn product_lines() -> Vec<(String, usize, String)> {
     let mut lines = Vec::new();
-    for file in all().into_iter().filter(|file| !is_test(file)) {
+    for file in product_files() {
         let text = read(&file);
         // Tests are at the end of a file. `mod tests;` is at its start.
         let code = text.split("mod tests {").next().unwrap_or_default();

@@ -10,7 +10,7 @@ pub mod sim;
 
 pub use lab::{
     Lab, TIMEOUT,
-    command::{Output, built, nginx, profile_directory, python, released_binary, weft_binary},
+    command::{Output, built, nginx, previous_binary, profile_directory, python, weft_binary},
     container::Container,
     docker::Docker,
     host::Host,

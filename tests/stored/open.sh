@@ -74,6 +74,11 @@ show() {
     policies.txt) on "$1" weft policy ls ;;
     ps.txt) on "$1" weft ps -a ;;
     logs.txt) on "$1" weft logs ended ;;
+    marks.txt)
+      cut -d' ' -f1 "$stored/shown/marks.txt" | while read -r task; do
+        echo "$task $(on "$1" weft exec "$task" cat /d/mark </dev/null)"
+      done
+      ;;
     names.txt) on "$1" weft exec db nslookup front ;;
     data.txt)
       on "$1" weft exec db cat /notes/a /data/a
@@ -108,10 +113,12 @@ for file in "$stored"/shown/*; do
   show 1 "${file##*/}" | sed 's|/var/lib/weft|STATE|' >"$output/shown/${file##*/}"
 done
 
-# The number of findings on `compatibility` for a host, and for its cluster: held_back HOST
-held_back() { { on "$1" weft doctor || :; } | grep -cE 'as in 0.2: (the host has routes|scaling down)' || :; }
-[[ $stored = */0.[12].0 ]] && is_old=1 || is_old=0
-[ "$(held_back 1)" = $((2 * is_old)) ] || { echo "error: the origin of the cluster is mistaken" && exit 1; }
+# Only a host of the first two releases keeps its routes to overlay networks.
+[[ $stored = */0.[12].0 ]] && routes=yes || routes=no
+overlay=$(on 1 sh -c 'weft network ls -qf driver=overlay | xargs weft network inspect' | grep -om1 '"10\.[0-9.]*/[0-9]*' | tr -d '"')
+has_routes() { if on 1 ip route | grep -qF "$overlay"; then [ $routes = yes ]; else [ $routes = no ]; fi; }
+eventually has_routes
+on 1 grep -q "$(weft --version | cut -d' ' -f2)" /var/lib/weft/format.json
 # The keys expire in February 2028.
 if [ -e "$stored/ci.key" ] && [ "$(date +%Y)" -lt 2028 ]; then
   WEFT_KEY=$(cat "$stored/ci.key") on 2 weft stack ps till >&2
@@ -142,7 +149,8 @@ if [ -e "$stored/cluster.backup" ]; then
   for n in 1 2; do ip link set port$n down; done
   boot 3
   on 3 weft cluster restore --advertise-addr 10.99.0.3 "$stored/cluster.backup" >&2
-  [ "$(held_back 3)" = "$is_old" ] || { echo "error: the origin of the backup is mistaken" && exit 1; }
+  # The state is migrated without the nodes that are gone, and takes changes.
+  on 3 weft network create -d overlay restored >&2
   for file in services.json secrets.json configs.json policies.txt stack-ls.txt; do
     show 3 $file >"$output/restored/$file"
   done

@@ -76,7 +76,7 @@ pub fn run(args: &LabArgs) -> Result {
 
 /// Creates a lab that stays, with a context in the file `saved`.
 fn up(args: &LabArgs, saved: Option<PathBuf>) -> Result {
-    let (Started { lab, guardian, .. }, stacks) = start_with_stacks(args, saved.as_deref())?;
+    let (Started { lab, guardian }, stacks) = start_with_stacks(args, saved.as_deref())?;
     let mut text = summary(lab.plan.nodes.len(), &stacks);
     if let Some(saved) = saved {
         note(&lab, CONTEXTS, &saved)?;
@@ -112,7 +112,6 @@ fn start_with_stacks(args: &LabArgs, saved: Option<&Path>) -> Result<(Started, V
     if given.is_none() {
         note(&started.lab, ORIGIN, &std::path::absolute(path)?)?;
     }
-    started.warnings.iter().for_each(|warning| warn(warning));
     Ok((started, file.stacks.into_iter().map(|stack| stack.name).collect()))
 }
 

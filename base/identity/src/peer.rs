@@ -19,7 +19,7 @@ pub enum Role {
     Client,
     /// A client of the API with read-only access.
     Reader,
-    /// A client whose rights are in the state. Releases before 0.4.0 reject it.
+    /// A client whose rights are in the state.
     User,
 }
 
@@ -33,7 +33,6 @@ impl Role {
             Self::Manager => "weft-manager",
             Self::Worker => "weft-worker",
             Self::Client => "weft-client",
-            // Release 0.1.0 does not know this role, and rejects its holder.
             Self::Reader => "weft-reader",
             Self::User => "weft-user",
         }

@@ -263,7 +263,7 @@ impl Store {
 
     pub fn config(&self, id: &Digest) -> Result<ImageConfig, Error> {
         let bytes = self.config_bytes(id)?;
-        // Releases up to 0.2.0 accepted any value under a name in another letter case.
+        // A stored image may have any value under a name in another letter case.
         let exact = |error| serde_json::from_slice(&bytes).map_err(|_| Error::Config(error));
         crate::json::from_slice(&bytes).or_else(exact)
     }

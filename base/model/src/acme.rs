@@ -99,10 +99,6 @@ pub enum OrderStep {
     Forget,
 }
 
-impl OrderStep {
-    pub const UNOPENED_LEVEL: crate::schema::Level = 3;
-}
-
 impl HostCertificate {
     /// Shortens a delay that begins at `from`, so that several attempts precede the expiry.
     pub fn within_deadline(&self, from: Time, delay: Duration) -> Duration {

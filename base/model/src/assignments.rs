@@ -41,7 +41,7 @@ pub use self::{
     labels::{ServiceLabels, label_hash, label_key},
     paths::AddressItem,
     policy::PolicyItem,
-    relays::{RELAYS, RELAYS_MAX, ReachItem, RelayingItem},
+    relays::{RELAYS_MAX, ReachItem, RelayingItem},
     route::{HostItem, RoutesItem},
     services::{ServiceGroups, ServiceItems},
     volume_move::MoveItem,
@@ -614,7 +614,7 @@ impl State {
         };
         let runs = |id| self.task(id).is_some_and(|it| it.status.state == TaskState::Running);
         let silent = node.state == NodeState::Silent
-            && (self.marks_silent_tasks() && !node.spec.may_drop_out() || node.is_stopped())
+            && (!node.spec.may_drop_out() || node.is_stopped())
             && self.network(attachment.network).is_some_and(|network| network.vni.is_some())
             && matches!(attachment.holder, Holder::Task(task) if runs(task));
         let starts = |id| self.task(id).is_some_and(|task| task.awaits_readiness());

@@ -48,7 +48,6 @@ pub struct Proposal {
     /// Time on the leader's clock.
     pub now: Time,
     pub commands: Vec<Command>,
-    /// The note raises no level: a release before 0.4.0 skips it, and gets the same state.
     #[serde(default, skip_serializing_if = "is_default")]
     pub note: Option<Arc<Note>>,
 }
@@ -334,7 +333,7 @@ pub enum Command {
     SetUpdateStatus {
         id: ServiceId,
         /// Version of the service whose spec is being rolled out; a newer version has its own
-        /// status. `None`, as in older logs, skips the check.
+        /// status. `None` skips the check.
         #[serde(default)]
         expect: Option<u64>,
         status: UpdateStatus,
@@ -629,10 +628,12 @@ pub enum Command {
     NodeCleared {
         id: NodeId,
     },
-    /// Raises the schema level of the cluster, so that it can use features that older releases do
-    /// not understand.
+    /// Raises the level of the cluster to one that all nodes support. See [`crate::schema`].
     RaiseLevel {
-        /// See [`crate::schema`].
+        level: Level,
+    },
+    /// Raises the level once all nodes are upgraded, and brings the state to the form of that level.
+    Migrate {
         level: Level,
     },
     /// Starts the replacement of the root certificate. A replacement in progress is abandoned.

@@ -11,7 +11,6 @@ pub mod assignments;
 mod backoff;
 pub mod check;
 pub mod command;
-pub mod compatibility;
 pub mod credential;
 pub mod error;
 pub mod fault;

@@ -26,8 +26,7 @@ pub use device::{DeviceAccess, DeviceGateway};
 pub use host::HostBinding;
 pub use network::{Attachment, ExternalAttachment, Holder, Network, Subnet};
 pub use node::{
-    BrokenPath, Node, NodeAddresses, NodeDescription, NodeState, PUBLIC_ADDRESSES, RemovedNode,
-    closed_recheck,
+    BrokenPath, Node, NodeAddresses, NodeDescription, NodeState, RemovedNode, closed_recheck,
 };
 pub use node_health::{NodeHealth, Shortage};
 pub use plugin::{Allocation, DriverState, NodePlugin, PluginPool, PluginResource, Release};

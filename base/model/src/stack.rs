@@ -12,8 +12,6 @@ pub const DEPENDS_ON: &str = "weft.depends-on";
 pub const UNNAMED: &str = "weft.compose.unnamed";
 /// Label of a volume with the directory of a project that it stands for.
 pub const DIRECTORY: &str = "weft.compose.directory";
-/// Label with the node to which a client has constrained a service of a project, as 0.4.0 does.
-pub const HOST: &str = "weft.compose.host";
 /// Label of a service of a project whose host paths are the same on all nodes, if it is `true`.
 pub const ANY_NODE: &str = "weft.compose.any-node";
 /// Label of a service whose new volumes go to the host of its project if they can.

@@ -37,6 +37,7 @@ mod point_to_point;
 mod policy;
 mod predefined;
 mod rebalance;
+mod replay;
 mod requests;
 mod root;
 mod rotation;
@@ -63,6 +64,7 @@ pub use address::AddressUse;
 pub use concerned::Concerned;
 pub use difference::{Pair, differences};
 pub use local::SubnetConstraints;
+pub use replay::{FirstLevel, Rule};
 
 use self::indexed::{Indexed, Referent};
 use crate::team::{AlertReceiver, Grant, Note, Transient, User};
@@ -92,7 +94,6 @@ type Map<K, V> = RedBlackTreeMapSync<K, Arc<V>>;
 struct Recorded {
     at: Time,
     outcome: Outcome,
-    // Older snapshots lack this field.
     #[serde(default)]
     digest: Option<Digest>,
 }
@@ -138,7 +139,6 @@ pub struct State {
     removed_version: u64,
     #[serde(default, skip_serializing_if = "is_default")]
     stack_releases: Map<String, Vec<StackRelease>>,
-    // Older snapshots lack these fields.
     #[serde(default, rename = "foreigners")]
     externals: Map<AttachmentId, ExternalAttachment>,
     #[serde(default)]
@@ -166,6 +166,9 @@ pub struct State {
     /// The grants of all users, in a view that lacks the users.
     #[serde(skip)]
     hidden_grants: Transient<Vec<Arc<Grant>>>,
+    /// Set during [`State::replay`].
+    #[serde(skip)]
+    first_level: Transient<Option<FirstLevel>>,
 }
 
 impl State {
@@ -197,13 +200,6 @@ impl State {
     pub fn attempt(&self, proposal: &Proposal) -> Result<(State, Applied), Rejected> {
         proposal.commands.iter().try_for_each(Command::check)?;
         let mut next = self.clone();
-        // The leader raises the level before it writes such a command.
-        if proposal.commands.iter().any(|command| self.demotes_one_of_many_unreachable(command)) {
-            next.level = next.level.max(level::DEMOTION_OF_UNREACHABLE);
-        }
-        if proposal.commands.iter().any(|command| self.moves_wireguard_port(command)) {
-            next.level = next.level.max(level::WIREGUARD_PORT_MOVES);
-        }
         let applied = next.apply(self.revision + 1, proposal).into_result()?;
         Ok((next, applied))
     }
@@ -215,7 +211,7 @@ impl State {
     }
 
     fn note_removed(&mut self, meta: Meta) {
-        if self.level >= level::UNIQUE_VERSIONS {
+        if self.follows(Rule::VersionsAreUnique) {
             self.removed_version = self.removed_version.max(meta.version);
         }
     }
@@ -390,6 +386,7 @@ impl State {
             Command::RewindClock { to } => Ok(self.rewind_clock(*to)),
             Command::Transaction => Ok(Applied::default()),
             Command::RaiseLevel { level } => self.raise_level(*level),
+            Command::Migrate { level } => self.migrate(*level),
             Command::RotateRoot { rotation, certificate_expiry } => {
                 self.rotate_root(rotation, *certificate_expiry)
             }

@@ -7,13 +7,8 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    schema::{Level, is_default},
-    secret::SecretData,
-    time::Time,
-};
+use crate::{schema::is_default, secret::SecretData, time::Time};
 
-pub const LEVEL: Level = 3;
 /// Label of a container that a user with limited rights has deployed.
 pub const CONFINED: &str = "weft.confined";
 /// Label of such a container, with the TCP ports at which it may connect to nodes.
@@ -22,8 +17,6 @@ pub const NODE_PORTS: &str = "weft.confined.ports";
 pub const FOREIGN_NETWORKS: &str = "weft.confined.networks";
 /// Label of its mount of a volume that an administrator has given to it.
 pub const GRANTED: &str = "weft.confined.granted";
-/// Level that knows these three labels, and [`crate::spec::ServiceSpec::rivals`].
-pub const OWNERS_LEVEL: Level = 4;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct User {
@@ -35,7 +28,7 @@ pub struct User {
     pub grant: Option<Arc<Grant>>,
     /// `None` once an invitation was used.
     pub token: Option<UserToken>,
-    /// The last certificate of a person. Release 0.4.0 did not record it.
+    /// The last certificate of a person.
     #[serde(default, skip_serializing_if = "is_default")]
     pub login: Option<UserLogin>,
 }
@@ -45,10 +38,6 @@ pub struct UserLogin {
     /// SHA-256 of the root certificate that has signed it.
     pub root: [u8; 32],
     pub expires: Time,
-}
-
-impl UserLogin {
-    pub const LEVEL: Level = 4;
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -121,6 +121,8 @@ fn parse(text: &str) -> Schema {
     text.lines().map(line).collect()
 }
 
+const PREVIOUS: &str = include_str!("../src/schema/previous.txt");
+
 /// With `RECORD=FILE`, also writes the schema of this release to that file.
 #[test]
 fn all_recorded_parts_still_exist() {
@@ -133,15 +135,20 @@ fn all_recorded_parts_still_exist() {
         });
         fs::write(file, lines.collect::<String>()).unwrap();
     }
+    // The decoder skips these. See `RETIRED_FIELDS` of the migrations, and `REPEATED`.
+    let retired = [
+        ("ClusterSpec", "from_0_2"),
+        ("NodeDescription", "asks_for_0_2"),
+        ("NodeDescription", "compatibility"),
+        ("NodeDescription", "from_0_2"),
+    ];
     let mut recorded = 0;
-    for entry in fs::read_dir(root.join("src/schema")).unwrap() {
-        let path = entry.unwrap().path();
-        for (name, parts) in parse(&fs::read_to_string(&path).unwrap()) {
-            let present = now.get(&name).cloned().unwrap_or_default();
-            let lost: Vec<_> = parts.difference(&present).collect();
-            assert!(lost.is_empty(), "{name} of {} has lost {lost:?}", path.display());
-            recorded += parts.len();
-        }
+    for (name, parts) in parse(PREVIOUS) {
+        let present = now.get(&name).cloned().unwrap_or_default();
+        let lost = parts.difference(&present).filter(|part| !retired.contains(&(&name, part)));
+        let lost = Vec::from_iter(lost);
+        assert!(lost.is_empty(), "{name} has lost {lost:?}");
+        recorded += parts.len();
     }
     assert!(recorded > 500, "only {recorded} parts are recorded");
 }
@@ -149,11 +156,7 @@ fn all_recorded_parts_still_exist() {
 #[test]
 fn new_fields_have_a_default_and_are_not_written_with_it() {
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let files = fs::read_dir(source.join("schema")).unwrap().map(|entry| entry.unwrap().path());
-    let mut recorded = Schema::new();
-    for (name, parts) in files.flat_map(|file| parse(&fs::read_to_string(file).unwrap())) {
-        recorded.entry(name).or_default().extend(parts);
-    }
+    let recorded = parse(PREVIOUS);
     let mut wrong = Vec::new();
     for (name, fields) in written(&source).always_there {
         // Earlier releases have stored no value of a new type or variant.

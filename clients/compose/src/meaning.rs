@@ -31,7 +31,7 @@ pub(crate) fn rewrite(root: &mut Node, warnings: &mut Vec<Diagnostic>) -> Result
     Ok(())
 }
 
-/// Warns of settings that Compose refuses, and that earlier releases have accepted.
+/// Warns of settings that Compose refuses, and that work here.
 fn warn_of_leniency(file: &Node, key: &str, service: &Node, warnings: &mut Vec<Diagnostic>) {
     if let Some(name) = service.get("container_name")
         && let Some((other, _)) = file

@@ -46,25 +46,7 @@ impl Objects {
                 all.positions.entry(id.clone()).or_default().push(position);
             }
         }
-        if all.problems.iter().any(|problem| problem.cause == crate::problems::NO_JUDGE) {
-            all.judge_for_old_leader();
-        }
         Ok(all)
-    }
-
-    fn judge_for_old_leader(&mut self) {
-        for node in &self.nodes {
-            let found = weft_manager_health::node::judge_listed(node, jiff::Timestamp::now());
-            self.problems.extend(found.into_iter().map(weft_manager_health::Problem::into_wire));
-        }
-        for service in &self.services {
-            let found = weft_manager_health::service::judge(
-                service,
-                &self.tasks_of(&service.id),
-                jiff::Timestamp::now(),
-            );
-            self.problems.extend(found.into_iter().map(weft_manager_health::Problem::into_wire));
-        }
     }
 
     /// Returns the problems and notes that concern the node or service with this ID.
@@ -83,12 +65,10 @@ impl Objects {
     }
 }
 
-/// Returns an empty answer if the daemon is of a release without that kind of object.
+/// Returns an empty answer if the caller may not see that kind of object.
 pub fn or_none<T: Default>(answer: Result<tonic::Response<T>, Status>) -> Result<T, Status> {
     match answer {
-        Err(status) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => {
-            Ok(T::default())
-        }
+        Err(status) if status.code() == Code::PermissionDenied => Ok(T::default()),
         answer => Ok(answer?.into_inner()),
     }
 }
@@ -103,39 +83,4 @@ pub fn service_name(service: &v1::Service) -> &str {
 
 pub fn network_name(network: &v1::Network) -> &str {
     network.spec.as_ref().map_or("", |spec| &spec.name)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn node(name: &str, state: v1::NodeState) -> v1::Node {
-        v1::Node {
-            id: name.into(),
-            hostname: name.into(),
-            state: state.into(),
-            ..Default::default()
-        }
-    }
-
-    #[test]
-    fn nodes_are_judged_under_an_old_leader() {
-        let ready = |name| node(name, v1::NodeState::Ready);
-        let nodes = vec![
-            ready("well"),
-            v1::Node { message: "no heartbeat".into(), ..node("lost", v1::NodeState::Down) },
-            v1::Node { disk_full: true, ..ready("full") },
-            v1::Node { manager: Some(v1::ManagerStatus::default()), ..ready("learner") },
-        ];
-        let mut all = Objects { nodes, ..Objects::default() };
-        all.judge_for_old_leader();
-        let texts: Vec<_> = all.problems.iter().map(|problem| problem.text.as_str()).collect();
-        let expected = [
-            "node lost is down for less than a second: no heartbeat",
-            "the disk of node full is full",
-            "manager learner does not vote",
-        ];
-        assert_eq!(texts, expected);
-        assert!(all.problems.iter().all(crate::problems::is_present));
-    }
 }

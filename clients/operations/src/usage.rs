@@ -231,7 +231,7 @@ impl Usage {
             names += &format!(" and {} more", self.missing.len() - NAMED);
         }
         (!self.missing.is_empty())
-            .then(|| format!("the figures lack {names}: no answer, or a release before 0.3.0"))
+            .then(|| format!("the figures lack {names}: no answer"))
             .or_else(|| self.refusal.clone())
     }
 }

@@ -235,7 +235,6 @@ impl Client {
     }
 
     /// Returns a client whose calls are refused by a daemon that is not in the cluster with this ID.
-    /// Daemons before 0.5.0 do not check that.
     pub fn in_cluster(mut self, id: &str) -> Result<Self, Error> {
         self.target.cluster = Some(id.parse().map_err(|why| Error::usage("cluster ID", why))?);
         Ok(self)

@@ -9,7 +9,7 @@ use weft_model::{
 
 use crate::volumes::sharing::is_one_of_several;
 use crate::volumes::{
-    BINDINGS, Use, all_uses, forks, has_started, needs_binding, used_by_any_on, used_on, uses,
+    Use, all_uses, forks, has_started, needs_binding, used_by_any_on, used_on, uses,
 };
 use crate::{draft::Draft, slots};
 
@@ -23,8 +23,7 @@ pub(crate) fn bind(draft: &mut Draft, task: &Task, node: NodeId) {
                 (binding.mark, binding.markers.clone())
             }
             // While tasks use copies on other nodes, a binding would take those from them.
-            None if state.supports(BINDINGS)
-                && needs_binding(state, &service, &usage)
+            None if needs_binding(state, &service, &usage)
                 && !is_one_of_several(state, &usage.name, node)
                 && used_by_any_on(state, &usage.name).iter().all(|other| *other == node) =>
             {
@@ -54,11 +53,9 @@ pub(crate) fn run(draft: &mut Draft) {
     }
     let mut services = draft.services();
     services.retain(|service| !service.spec.container.mounts.is_empty());
-    if !services.is_empty() && draft.state().supports(BINDINGS) {
-        for service in &services {
-            adopt(draft, service);
-            stop_on_outdated_copies(draft, service);
-        }
+    for service in &services {
+        adopt(draft, service);
+        stop_on_outdated_copies(draft, service);
     }
 }
 

@@ -24,17 +24,10 @@ pub(crate) fn run(draft: &mut Draft, ids: &mut dyn IdSource) {
 
 /// Returns a warning for a new service that gets no network, although it has not asked for that.
 pub fn notice(state: &State, spec: &ServiceSpec) -> Option<String> {
-    let reason = match spec.default_network {
-        DefaultNetwork::Unset if !spec.names_no_network() => return None,
-        DefaultNetwork::Unset if state.supports(NetworkSpec::DEFAULT_LEVEL) => {
-            "the default network would shut out nodes of 0.4.0, so it needs compatibility = \"0.5\" on the managers".to_owned()
-        }
-        DefaultNetwork::Unset => "not all nodes run 0.5.0".to_owned(),
-        DefaultNetwork::Allowed if state.default_network().is_none() => {
-            create(state, &mut SeededIds::new([0; 32]))?.err()?.to_string()
-        }
-        _ => return None,
-    };
+    if spec.default_network != DefaultNetwork::Allowed || state.default_network().is_some() {
+        return None;
+    }
+    let reason = create(state, &mut SeededIds::new([0; 32]))?.err()?;
     Some(format!(
         "service {} has only a loopback device: {reason}; give it a network with --network-add",
         spec.name
@@ -51,63 +44,45 @@ fn create(state: &State, ids: &mut dyn IdSource) -> Option<Result<Command, Rejec
 #[cfg(test)]
 mod tests {
     use weft_model::{
-        Cluster, Proposal, Time,
-        schema::{LEVEL, Level},
-        spec::ContainerSpec,
+        Proposal, Time,
+        object::ClusterSpec,
+        spec::{ContainerSpec, Role},
     };
 
     use super::*;
     use crate::fixtures;
 
-    fn cluster(founded: Level, compatibility: Option<Level>) -> State {
-        let cluster =
-            Box::new(Cluster { founded, ..fixtures::cluster(Default::default(), Time(1)) });
-        let mut node = fixtures::new_node(1, weft_model::spec::Role::Manager);
-        node.description.engine_version = weft_model::schema::VERSION.to_owned();
-        node.description.compatibility = compatibility;
-        let commands = vec![Command::CreateCluster { cluster, node }];
-        let mut state = State::default();
-        state
-            .apply(1, &Proposal { request: None, now: Time(1), commands, note: None })
-            .into_result()
-            .unwrap();
+    fn web() -> ServiceSpec {
+        ServiceSpec::replicated("web", 1, ContainerSpec::new("rootfs:/x", &["sh"]))
+    }
+
+    /// Returns a cluster whose node has routes to these prefixes.
+    fn cluster(used: &[&str]) -> State {
+        let cluster = Box::new(fixtures::cluster(ClusterSpec::default(), Time(1)));
+        let mut node = fixtures::new_node(1, Role::Manager);
+        node.description.used_prefixes = used.iter().map(|it| it.parse().unwrap()).collect();
+        let (mut state, commands) =
+            (State::default(), vec![Command::CreateCluster { cluster, node }]);
+        state.apply(1, &Proposal { commands, ..Proposal::default() }).into_result().unwrap();
         state
     }
 
     #[test]
-    fn upgraded_cluster_keeps_its_way_back_unless_it_is_asked() {
-        let notice_in = |state: State| {
-            let mut spec =
-                ServiceSpec::replicated("web", 1, ContainerSpec::new("rootfs:/x", &["sh"]));
-            state.choose_default_network(&mut spec, None);
-            notice(&state, &spec)
-        };
-        assert_eq!(notice_in(cluster(LEVEL, None)), None);
-        assert_eq!(notice_in(cluster(0, Some(LEVEL))), None);
-        assert!(notice_in(cluster(0, None)).unwrap().contains("compatibility"));
-    }
-
-    #[test]
-    fn removal_of_the_last_network_still_isolates_in_an_upgraded_cluster() {
-        let keeps_way_out = |founded| {
-            let state = cluster(founded, Some(LEVEL));
-            let mut spec =
-                ServiceSpec::replicated("web", 1, ContainerSpec::new("rootfs:/x", &["sh"]));
-            let mut earlier = spec.clone();
-            earlier.container.host_network = true;
-            state.choose_default_network(&mut spec, Some(&earlier));
-            spec.uses_default_network()
-        };
-        assert_eq!([0, LEVEL].map(keeps_way_out), [false, true]);
+    fn removal_of_the_last_network_keeps_the_way_out() {
+        let (mut spec, mut earlier) = (web(), web());
+        earlier.container.host_network = true;
+        cluster(&[]).choose_default_network(&mut spec, Some(&earlier));
+        assert!(spec.uses_default_network());
     }
 
     #[test]
     fn only_an_unwanted_lack_of_networks_is_told() {
-        let is_told = |default_network| {
-            let spec = ServiceSpec::replicated("web", 1, ContainerSpec::new("rootfs:/x", &["sh"]));
-            notice(&State::default(), &ServiceSpec { default_network, ..spec }).is_some()
+        let is_told = |used, default_network| {
+            notice(&cluster(used), &ServiceSpec { default_network, ..web() }).is_some()
         };
-        assert!(is_told(DefaultNetwork::Unset));
-        assert!(!is_told(DefaultNetwork::Declined));
+        let all = &["10.0.0.0/9", "10.128.0.0/9", "198.19.0.0/16"][..];
+        assert!(is_told(all, DefaultNetwork::Allowed));
+        assert!(!is_told(all, DefaultNetwork::Declined));
+        assert!(!is_told(&[], DefaultNetwork::Allowed));
     }
 }

@@ -79,7 +79,6 @@ fn can_copy(state: &State, service: &Service, task: &Task) -> bool {
         && volumes::includes(&service.spec.container, &task.container)
         && task.networks.iter().all(|usage| state.network(usage.network).is_some())
         && has_secrets
-        && state.supports(Task::HANDOVER_LEVEL)
 }
 
 /// Creates a task in a slot that has none, if the restart policy allows it. Returns whether it did.
@@ -97,11 +96,7 @@ pub(crate) fn fill(
     }
     // A task on a node that is down may still write its files when the node returns.
     let may_return = tasks.iter().any(|task| !task.status.state.is_final());
-    let can_hold = state.supports(Task::HANDOVER_LEVEL);
-    if may_return && !can_hold && volumes::is_exclusive(state, service, slot) {
-        return false;
-    }
-    let held = may_return && can_hold && volumes::overlap::endangers_data(state, service, slot);
+    let held = may_return && volumes::overlap::endangers_data(state, service, slot);
     let predecessor = last(state, tasks);
     let start = match predecessor {
         // A stand-in starts at once, because the update waits for it.

@@ -27,11 +27,6 @@ pub fn new_node(number: u8, role: Role) -> NewNode {
     NewNode {
         id: node_id(number),
         spec: NodeSpec { role, ..NodeSpec::default() },
-        description: NodeDescription {
-            engine_version: String::new(),
-            nano_cpus: 0,
-            memory: 0,
-            ..fixtures::description(number)
-        },
+        description: NodeDescription { nano_cpus: 0, memory: 0, ..fixtures::description(number) },
     }
 }

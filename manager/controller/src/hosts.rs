@@ -1,16 +1,16 @@
 //! Keeps a service of a Compose project on the node whose paths, devices or network it uses. On
 //! another node it would find an empty directory. Only a constraint that names a node moves it.
 
-pub mod former;
 mod needs;
 pub mod notices;
+pub mod project;
 
 use std::collections::BTreeSet;
 
 use weft_model::{
     Command, Node, NodeId, Service, State,
     object::{HostBinding, Slot},
-    spec::{Availability, ServiceSpec},
+    spec::Availability,
     stack,
 };
 
@@ -71,9 +71,7 @@ pub fn prepare(state: &State, service: &Service, default: Option<NodeId>) -> Opt
         }
         Some(known) => HostBinding { is_active, ..known.clone() },
         None if is_active => first(state, service, default)?,
-        None if service.spec.labels.contains_key(stack::NEAR_HOST)
-            && state.supports(ServiceSpec::PROJECT_LEVEL) =>
-        {
+        None if service.spec.labels.contains_key(stack::NEAR_HOST) => {
             HostBinding { is_active, ..first(state, service, default)? }
         }
         None => return None,
@@ -93,17 +91,7 @@ fn has_left(state: &State, service: &Service, binding: &HostBinding) -> bool {
 
 /// Returns the command that records the node which a task of the service is about to get.
 pub(crate) fn record(state: &State, service: &Service, node: &Node) -> Option<Command> {
-    if binds_unasked(state, service) && can_bind(state, service) {
-        change(state, service, binding_to(service, node))
-    } else {
-        None
-    }
-}
-
-/// Returns whether the scheduler binds a service. One that 0.4.0 has deployed stays in place by its
-/// constraint, and its restart must not end the way back to that release.
-pub(crate) fn binds_unasked(state: &State, service: &Service) -> bool {
-    service.spec.in_project || state.level() >= ServiceSpec::PROJECT_LEVEL
+    if can_bind(state, service) { change(state, service, binding_to(service, node)) } else { None }
 }
 
 fn change(state: &State, service: &Service, binding: HostBinding) -> Option<Command> {
@@ -118,7 +106,6 @@ fn can_bind(state: &State, service: &Service) -> bool {
             || used_nodes(state, service).len() > 1
     };
     needs_host(state, service)
-        && state.supports(ServiceSpec::PROJECT_LEVEL)
         && (recorded(state, service).is_some() || names_node(service) || !is_spread())
 }
 
@@ -187,7 +174,7 @@ fn binding_to(service: &Service, node: &Node) -> HostBinding {
         node: node.id,
         hostname: node.description.hostname.clone(),
         paths: paths(&service.spec.container),
-        is_chosen: is_constrained(service) && !service.spec.labels.contains_key(stack::HOST),
+        is_chosen: is_constrained(service),
         is_active: true,
     }
 }

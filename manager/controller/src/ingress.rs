@@ -50,7 +50,6 @@ fn choose_encryption(draft: &mut Draft) {
     let is_needed = || {
         !present.encrypt_overlays
             && state.publishing_services().any(|it| plain::crosses_nodes(it, &it.spec.ports))
-            && state.supports(ClusterSpec::ENCRYPT_INGRESS_LEVEL)
     };
     let encrypt_ingress = state.nodes().any(|node| node.description.no_vxlan)
         && (present.encrypt_ingress || is_needed());

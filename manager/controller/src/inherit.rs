@@ -60,12 +60,6 @@ pub(crate) fn decide(draft: &mut Draft, new: &Task, source: Option<&Task>, node:
 
 /// Returns why a restart of the service may not keep the files of its tasks.
 pub fn notices(state: &State, service: &Service) -> Vec<String> {
-    let name = &service.spec.name;
-    if !service.spec.in_project {
-        return vec![format!(
-            "{name} loses the files outside its volumes: a node runs a release before 0.5.0"
-        )];
-    }
     let slots = crate::slots::of(state, service);
     let last_runs = slots.values().filter_map(|slot| last_run(state, service, slot));
     let notice = |task: &Task| {

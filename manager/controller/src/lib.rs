@@ -157,13 +157,6 @@ fn changed_services(old: &State, new: &State) -> Option<BTreeSet<ServiceId>> {
 }
 
 fn run_rounds(draft: &mut Draft, ids: &mut dyn IdSource) {
-    // A change of the nodes leads to a run without a scope.
-    let state = draft.state();
-    if let Some(cluster) = state.cluster().filter(|_| draft.scope.is_none() && state.lacks_origin())
-    {
-        let spec = weft_model::object::ClusterSpec { from_0_2: true, ..cluster.spec.clone() };
-        draft.decide(weft_model::Command::UpdateCluster { expect: None, spec });
-    }
     for _ in 0..ROUNDS {
         let decided = draft.decisions();
         draft.forget_wakes();

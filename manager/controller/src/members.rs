@@ -25,8 +25,6 @@ use crate::{
 
 /// Maximum number of missing members that a message names.
 const NAMED_MAX: usize = 3;
-/// Level from which slots keep addresses, and stops are claimed.
-const LEVEL: weft_model::schema::Level = 4;
 /// Time for a node to report a stop that it has claimed, beyond the task's grace period.
 const CLAIM: Duration = Duration::from_secs(30);
 /// Time for a node that has just reached a leader to report the tasks that have ended.
@@ -133,9 +131,7 @@ pub fn claim_stops<'a>(
     let mut commands = Vec::new();
     for task in tasks {
         check_stop(state, task, now, contacts)?;
-        if state.supports(LEVEL)
-            && state.service(task.service).is_some_and(|service| service.has_members())
-        {
+        if state.service(task.service).is_some_and(|service| service.has_members()) {
             commands.push(Command::ClaimStop {
                 task: task.id,
                 until: now + task.container.stop_grace + CLAIM,

@@ -83,7 +83,7 @@ fn retain(draft: &mut Draft, service: &Service) {
         .filter(|task| node_of(&state, task).is_none_or(|it| matches_spec(&state, service, it)))
         .filter(|task| !affinity::is_misplaced(&state, service, task))
         .collect();
-    if same.is_empty() || service.spec.mode.is_job() || !state.supports(Task::HANDOVER_LEVEL) {
+    if same.is_empty() || service.spec.mode.is_job() {
         return;
     }
     same.sort_by_key(|task| task.slot);
@@ -115,7 +115,6 @@ fn review(draft: &mut Draft, service: &Service) {
         } else if is_away(&state, task)
             && task.status.state == TaskState::Running
             && !task.unconfirmed
-            && state.supports(Task::HANDOVER_LEVEL)
         {
             draft.decide(Command::Doubt { task: task.id });
         }

@@ -16,9 +16,8 @@ use crate::{
     restart::Start,
     rollout::{self, Phase, Rollout},
     scale,
-    slots::{self, must_move, serves},
+    slots::{self, serves},
     update,
-    volumes::{self, Home},
 };
 
 type Phases<'a> = [(Slot, Phase<'a>)];
@@ -136,20 +135,9 @@ fn succeed(
     ids: &mut dyn IdSource,
 ) {
     let (state, held) = (draft.state(), order == UpdateOrder::StopFirst);
-    if !held || state.supports(Task::HANDOVER_LEVEL) {
-        let takes_over = state.hands_over(service);
-        let new = NewTask { slot: old.slot, start, takes_over, held, predecessor: Some(old) };
-        return fill::create(draft, service, new, ids);
-    }
-    // Nodes of earlier releases cannot hold a task, so the slot is emptied first.
-    let can_return = match volumes::home(state, service, old.slot) {
-        Home::Anywhere => true,
-        Home::Node { .. } => !must_move(state, service, old),
-        Home::Nowhere { .. } => false,
-    };
-    if can_return {
-        slots::stop(draft, old);
-    }
+    let takes_over = state.hands_over(service);
+    let new = NewTask { slot: old.slot, start, takes_over, held, predecessor: Some(old) };
+    fill::create(draft, service, new, ids);
 }
 
 /// Ends a rollout after the monitoring period of its last task.

@@ -10,7 +10,7 @@ pub(crate) fn run(draft: &mut Draft) {
         return;
     }
     let rotation = draft.state().cluster().and_then(|cluster| cluster.root_rotation.clone());
-    // `State::apply` cannot check the users: managers of 0.4.0 must come to the same result.
+    // `State::apply` does not check the users, because stored logs must keep their results.
     if let Some(rotation) = rotation
         && (!rotation.keep_clients || draft.state().ending_credentials(draft.now()).is_empty())
     {

@@ -7,7 +7,6 @@ use std::{
 
 use weft_model::{
     Desired, Node, NodeId, Service, State, Task,
-    compatibility::Former,
     object::{NodeState, Slot},
     spec::Availability,
 };
@@ -64,12 +63,8 @@ enum Worth {
 /// Returns `count` slots to remove: first those that do not serve, then canaries, then those on the fullest nodes,
 /// then those with the highest numbers.
 fn least_needed(state: &State, service: &Service, slots: &Slots, count: usize) -> BTreeSet<Slot> {
-    // A leader of an earlier release would close the gaps between the numbers by new tasks.
-    // A gap would also hide the files of a slot.
-    if service.spec.has_data_by_slot()
-        || !state.supports(Task::HANDOVER_LEVEL)
-        || state.keeps(Former::Slots)
-    {
+    // A gap between the numbers would hide the files of a slot.
+    if service.spec.has_data_by_slot() {
         return slots.keys().rev().take(count).copied().collect();
     }
     let mut spread = Spread::new(service);

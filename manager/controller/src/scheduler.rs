@@ -48,9 +48,7 @@ pub(crate) fn run(draft: &mut Draft) {
             continue;
         }
         let Some(service) = draft.state().service(task.service).cloned() else { continue };
-        if hosts::binds_unasked(draft.state(), &service)
-            && let Some(command) = hosts::prepare(draft.state(), &service, None)
-        {
+        if let Some(command) = hosts::prepare(draft.state(), &service, None) {
             draft.decide(command);
         }
         let state = draft.state();

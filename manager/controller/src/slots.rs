@@ -118,12 +118,10 @@ pub(crate) fn awaits_node(state: &State, service: &Service) -> bool {
 }
 
 /// Returns the task that is most worth keeping. The oldest of equals wins, so that a node that
-/// returns keeps its tasks, unless the cluster cannot ask whether these still run.
+/// returns keeps its tasks.
 pub(crate) fn best<'a>(state: &State, tasks: &[&'a Arc<Task>]) -> Option<&'a Arc<Task>> {
-    let confirms = tasks.len() > 1 && state.supports(Task::HANDOVER_LEVEL);
     tasks.iter().copied().max_by_key(|task| {
-        let age = (task.meta.created, task.id);
-        let oldest = confirms.then_some(std::cmp::Reverse(age));
-        (serves(state, task), has_started(task), oldest, age)
+        let oldest = std::cmp::Reverse((task.meta.created, task.id));
+        (serves(state, task), has_started(task), oldest)
     })
 }

@@ -1,6 +1,5 @@
 //! Swarm templates such as `{{.Node.Hostname}}` and `{{.Task.Slot}}` in the environment, host name
-//! and mounts of a service's containers. Managers expand them in the assignments that they send, so
-//! that nodes of earlier versions get plain values.
+//! and mounts of a service's containers. Managers expand them in the assignments that they send.
 
 use std::{collections::BTreeMap, mem};
 

@@ -156,7 +156,7 @@ fn pause(draft: &mut Draft, service: &Service, update: &UpdateStatus, cause: &st
 
 /// Gives a service its previous spec, if that is of another release and still valid.
 fn restore_previous(draft: &mut Draft, service: &Service) {
-    // If a manager before 0.5.0 has scaled the service since, the previous spec has the failing release too.
+    // The previous spec may have the failing release too.
     let former =
         service.previous.clone().filter(|previous| !previous.makes_same_tasks(&service.spec));
     let before = draft.state().clone();
@@ -164,7 +164,7 @@ fn restore_previous(draft: &mut Draft, service: &Service) {
         && crate::volumes::writers::claim_again(draft.state(), Arc::make_mut(&mut spec)).is_ok()
         && let Ok(vips) = draft.state().choose_vips(&spec, &service.vips)
     {
-        crate::hosts::former::carry_over(&before, service, Arc::make_mut(&mut spec));
+        crate::hosts::project::carry_over(service, Arc::make_mut(&mut spec));
         Arc::make_mut(&mut spec).keep_registry_auth(&service.spec);
         let (expect, kind) = (Some(service.meta.version), UpdateKind::Rollback);
         draft.decide(Command::UpdateService { id: service.id, expect, spec, vips, kind });

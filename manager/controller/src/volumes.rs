@@ -19,16 +19,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use weft_model::{
     Desired, Node, NodeId, Service, State, Task, TaskState,
     object::{NodeVolumes, Slot},
-    schema::Level,
     spec::{Access, ContainerSpec, Mount, SHARED_LABEL, VolumeScope},
 };
 
 use crate::templates;
 pub use home::{Home, home, is_exclusive};
 pub(crate) use stay::{Waiver, waiver};
-
-/// Level that allows bindings.
-pub const BINDINGS: Level = 2;
 
 /// Reason why volumes cannot move, or cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq)]

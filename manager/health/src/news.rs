@@ -56,7 +56,7 @@ struct Seen {
     last: Time,
 }
 
-/// A key of [`AlertProgress::open`]. Those of release 0.4.0 have only the subject.
+/// A key of [`AlertProgress::open`]. One without a cause stands for all problems of its subject.
 pub struct Told<'a> {
     pub subject: &'a str,
     pub cause: &'a str,
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn alert_of_0_4_0_ends_with_the_problems_of_its_subject() {
+    fn alert_without_a_cause_ends_with_the_problems_of_its_subject() {
         let mut progress = AlertProgress::default();
         progress.open.insert("node a".to_owned(), (1, String::new()));
         let told = play(&mut progress, |second| if second < 100 { &[("a", Warning)] } else { &[] });

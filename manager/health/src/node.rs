@@ -1,13 +1,12 @@
 //! Judges a node by its state and its own report.
 
-use jiff::Timestamp;
-use weft_docker_types::{json::node::state, text::time};
+use weft_docker_types::json::node::state;
 use weft_model::{
     Node, Time,
     object::NodeHealth,
     spec::{Availability, Role},
 };
-use weft_proto::{convert, v1};
+use weft_proto::convert;
 
 use crate::{Problem, Severity, Subject, problem::span};
 
@@ -69,28 +68,6 @@ pub fn judge(node: &Node, standing: &Standing, now: Time) -> Vec<Problem> {
             patience,
             ..subject.problem("rules", Severity::Warning, text, doctor())
         });
-    }
-    problems
-}
-
-/// Judges a node by its entry in the list of nodes. Clients use it if the leader runs a release
-/// before 0.5.0, which does not list problems.
-pub fn judge_listed(node: &v1::Node, now: Timestamp) -> Vec<Problem> {
-    let name = &node.hostname;
-    let subject = Subject::new("node", name).of(&node.id);
-    if node.state() != v1::NodeState::Ready {
-        let since = node.state_since.as_ref().and_then(time::timestamp).unwrap_or(now);
-        let away = span(now.duration_since(since).try_into().unwrap_or_default());
-        let text = format!("{subject} is {} for {away}: {}", state(node.state()), node.message);
-        let hint = format!("on {name}: weft doctor");
-        return vec![subject.problem("away", Severity::Critical, text, hint)];
-    }
-    let mut problems = resources(&subject, &NodeHealth::default(), node.disk_full);
-    let votes = |manager: &v1::ManagerStatus| {
-        manager.voter && manager.reachability() == v1::Reachability::Reachable
-    };
-    if !node.manager.as_ref().is_none_or(votes) {
-        problems.push(missing_vote(&subject));
     }
     problems
 }

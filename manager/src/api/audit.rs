@@ -45,7 +45,7 @@ impl AuditService for AuditApi {
             (manager.core.ask_nodes(PATIENCE, |_| true, call).await, v1::AuditResponse::default());
         if !answers.missing.is_empty() {
             all.notices.push(format!(
-                "the calls at {} are missing: no answer, or a release before 0.4.0",
+                "the calls at {} are missing: no answer",
                 short_list(&answers.missing)
             ));
         }

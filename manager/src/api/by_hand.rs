@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use weft_model::{State, schema::Level, spec::ServiceSpec, stack};
+use weft_model::{State, spec::ServiceSpec, stack};
 use weft_proto::{
     convert::differences::{Fields, fields_of},
     v1::plan_update_response::Change,
@@ -11,15 +11,13 @@ use weft_proto::{
 
 use super::plan::with_names;
 
-/// Level from which specs have the record.
-const RECORD: Level = 2;
 const VARIABLES: &str = "container.env";
 /// The pin follows the image.
 const PIN: &str = "container.image_pin";
 
 /// Returns `next`, which replaces `present`, with its record.
 pub(super) fn recorded(state: &State, present: &ServiceSpec, next: ServiceSpec) -> ServiceSpec {
-    if stack::name(&next.labels).is_none() || !state.supports(RECORD) {
+    if stack::name(&next.labels).is_none() {
         return next;
     }
     let (mut deployed, wanted) = (fields(state, present), fields(state, &next));

@@ -1,5 +1,5 @@
 //! Specs after an update: with a field mask, the current spec with the named fields replaced;
-//! without one, the semantics of release 0.1.0.
+//! without one, the given spec, and the current values of most fields that it leaves out.
 
 use weft_model::spec::{Availability, Field, Invalid, NodeSpec, ServiceSpec};
 use weft_proto::{
@@ -36,7 +36,7 @@ pub(super) fn service(
         (None, None) => v1::ServiceSpec::default(),
     };
     let paths = request.update_mask.as_ref().map_or(&[][..], |mask| &mask.paths);
-    let level = of_sender("UpdateServiceRequest", request, request.schema_level, paths);
+    let level = of_sender("UpdateServiceRequest", request, request.schema_level, paths)?;
     keep_newer("ServiceSpec", &mut next, current, level);
     if next.mode.as_ref().is_none_or(|mode| mode.mode.is_none()) {
         next.mode = current().mode;
@@ -44,8 +44,7 @@ pub(super) fn service(
     Ok(next)
 }
 
-/// Keeps the fields that the command line of 0.2.0 leaves out although it sends the mask `*`. Only a
-/// mask that names them clears them.
+/// Keeps the fields that the mask `*` does not clear. Only a mask that names them does.
 fn keep_unnamed(new: &mut v1::ServiceSpec, present: &ServiceSpec, paths: &[String]) {
     let is_unnamed = |field: &str| !paths.iter().any(|path| path == field);
     if new.named_ports.is_empty() && !present.named_ports.is_empty() && is_unnamed("named_ports") {
@@ -62,7 +61,7 @@ fn keep_unnamed(new: &mut v1::ServiceSpec, present: &ServiceSpec, paths: &[Strin
     }
 }
 
-/// Copies the fields that clients of 0.1.0 do not know and therefore leave out.
+/// Copies the fields that an update without a mask keeps if it leaves them out.
 fn with_unknown(
     mut new: v1::ServiceSpec,
     present: &v1::ServiceSpec,
@@ -82,7 +81,7 @@ pub(super) fn node(present: &NodeSpec, request: &UpdateNodeRequest) -> Result<No
         (Some(mask), new) => {
             let new = new.clone().unwrap_or_default();
             let mut merged = merge("NodeSpec", &node::spec(present), &new, mask)?;
-            let level = of_sender("UpdateNodeRequest", request, request.schema_level, &mask.paths);
+            let level = of_sender("UpdateNodeRequest", request, request.schema_level, &mask.paths)?;
             keep_newer("NodeSpec", &mut merged, || node::spec(present), level);
             (next.labels, next.relay) = (merged.labels, merged.relay);
             next.down_after = value::span(Field::DownAfter, merged.down_after.as_ref())?
@@ -163,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_mask_that_names_them_clears_the_fields_that_0_2_0_lacks() {
+    fn only_a_mask_that_names_them_clears_named_ports_and_preferences() {
         let plain = ServiceSpec::replicated("web", 4, ContainerSpec::new("i", &[]));
         let port =
             NamedPort { name: "peer".into(), protocol: Protocol::Tcp, port: 1, all_tasks: false };

@@ -4,9 +4,8 @@ use std::net::IpAddr;
 
 use tonic::{Code, Status};
 use weft_model::{
-    AttachmentId, Command, Named, Network, NodeId, Rejected, State,
+    AttachmentId, Command, Named, NodeId, State,
     command::NewExternalAttachment,
-    schema::Level,
     spec::{Field, HOSTNAME_MAX, Invalid, check_name},
 };
 use weft_proto::{
@@ -20,9 +19,6 @@ use crate::{
     resolve,
     shared::{Granted, parse_request_id},
 };
-
-/// Level from which attachments have host names.
-const HOST_NAMES: Level = 3;
 
 /// Chooses the addresses and writes the attachment. Its ID is also the request ID, so that a retry
 /// gets the first answer.
@@ -58,13 +54,12 @@ pub(crate) async fn attach(
             node,
             name: request.name.clone(),
             aliases: request.aliases.clone(),
-            hostname: hostname(state, request),
+            hostname: hostname(request),
             service,
             addresses: given.clone(),
         };
         // Report a network that is not attachable before one that is full.
         if network.spec.attachable {
-            refuse_outside_of_range(state, &network, &given)?;
             let chosen = state
                 .choose_addresses_beside(network.id, granted.get(&network.id).unwrap_or(&given));
             external.addresses = chosen.map_err(|error| refused(&error))?;
@@ -83,36 +78,13 @@ pub(crate) async fn attach(
     manager.core.with_addresses(&networks, &given, decide).await
 }
 
-/// Returns the host name to store. It raises the level, so one that DNS would not use is left out.
-fn hostname(state: &State, request: &AttachForeignRequest) -> String {
+/// Returns the host name to store. One that DNS would not use is left out.
+fn hostname(request: &AttachForeignRequest) -> String {
     let name = &request.hostname;
     let is_known =
         request.aliases.iter().chain([&request.name]).any(|it| it.eq_ignore_ascii_case(name));
     let is_label = (1..=HOSTNAME_MAX).contains(&name.len()) && !name.contains('.');
-    if is_label && !is_known && state.supports(HOST_NAMES) { name.clone() } else { String::new() }
-}
-
-/// Managers of 0.1.0 do not reserve addresses outside `--ip-range`, so with one of them the
-/// replicated states would differ. They are recognized by their missing machine ID.
-fn refuse_outside_of_range(
-    state: &State,
-    network: &Network,
-    given: &[IpAddr],
-) -> Result<(), Status> {
-    let in_subnet = |address: &&IpAddr| network.subnets.iter().any(|s| s.cidr.contains(*address));
-    let in_range = |address: &IpAddr| network.subnets.iter().any(|s| s.range.contains(address));
-    let outside = given.iter().filter(in_subnet).find(|address| !in_range(address));
-    let mut managers = state.manager_nodes();
-    let old = managers.find(|node| node.description.machine.is_empty());
-    let (Some(address), Some(old)) = (outside, old) else { return Ok(()) };
-    Err(refused(&Rejected::Address {
-        address: *address,
-        network: network.spec.name.clone(),
-        reason: format!(
-            "is outside --ip-range, which manager {} does not support yet",
-            old.description.hostname
-        ),
-    }))
+    if is_label && !is_known { name.clone() } else { String::new() }
 }
 
 pub(crate) fn id_of(text: &str) -> Result<AttachmentId, Status> {

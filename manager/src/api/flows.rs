@@ -42,10 +42,7 @@ impl FlowService for Api {
         let (mut flows, mut notices) = (Vec::new(), BTreeMap::new());
         let mut is_shortened = false;
         if !answers.missing.is_empty() {
-            notices.insert(
-                "does not answer, or runs a release before 0.4.0; its flows are missing".to_owned(),
-                answers.missing,
-            );
+            notices.insert("does not answer; its flows are missing".to_owned(), answers.missing);
         }
         for (node, answer) in answers.given {
             flows.extend(answer.flows);

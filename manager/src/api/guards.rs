@@ -84,14 +84,6 @@ pub(super) fn enforcement(
 pub(super) fn unenforced(manager: &Manager, state: &State, node: &Node) -> Option<String> {
     let routes =
         || state.routes().filter(|(_, route)| route.is_guarded() && may_serve_routes(node));
-    if !node.restricts_routes()
-        && let Some((_, route)) = routes().next()
-    {
-        return Some(format!(
-            "its release cannot restrict routes, so it does not serve {}",
-            route.host
-        ));
-    }
     let now = manager.core.clock.now();
     let behind = match node.in_touch() {
         true => manager.core.sessions.behind_for(node.id).filter(|time| *time > LATE)?,

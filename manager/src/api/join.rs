@@ -363,7 +363,6 @@ fn sign(manager: &Manager, state: &State, node: &Node, csr: &[u8]) -> Result<Str
     let subject = Subject { role: node.spec.role.into(), node_id: node.id.to_string() };
     let expiry = state.cluster().map(|cluster| cluster.spec.certificate_expiry);
     let now = system_time(manager.core.clock.now());
-    // Clusters created by 0.1.0 may have a longer expiry.
     let expiry = expiry.unwrap_or_default().min(MAX_VALIDITY);
     let issued = authority.sign_csr(csr, &subject, expiry, now);
     Ok(issued.map_err(|error| cluster::not_signed(&error))?.chain_pem)

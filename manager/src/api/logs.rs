@@ -12,7 +12,6 @@ use tokio::{
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Extensions, Status};
-use weft_model::compatibility::Former;
 use weft_model::{ServiceId, State, Task, TaskId};
 use weft_proto::{
     convert::environment::shown_to,
@@ -177,7 +176,7 @@ async fn follow(
             break;
         }
         let is_job = service.is_some_and(|it| it.spec.mode.is_job() && it.spec.schedule.is_none());
-        let is_finite = logs.is_empty() && (is_job || state.keeps(Former::LogsEnd));
+        let is_finite = logs.is_empty() && is_job;
         let is_followed = service.is_some();
         drop(state);
         let changed = async {

@@ -147,7 +147,7 @@ pub(super) fn create(
     Ok(Command::CreateNetwork { id, spec: spec.clone(), vni, subnets: subnets()? })
 }
 
-/// Scripts for 0.2.0 create their own ingress network without removing the default one.
+/// A new ingress network replaces the default one while nothing uses that.
 fn create_ingress(
     state: &State,
     spec: &weft_model::spec::NetworkSpec,

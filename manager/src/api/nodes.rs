@@ -9,7 +9,6 @@ use weft_model::{
     assignments::RELAYS_MAX,
     command::Force,
     object::NodeState,
-    schema::level_of,
     spec::{Availability, NodeSpec, Role},
     tunnel::{WIREGUARD_PORT, tunnel_ports},
 };
@@ -65,7 +64,6 @@ impl NodeService for Api {
         let asked = origin_of(&request)?.asked;
         let request = request.into_inner();
         let name = named(&request)?;
-        let recovered = manager.store().group() != manager.cluster().to_string();
         if let Ok(node) = resolve::node(&manager.view(), &request.node, asked)
             && changes::node(&node.spec, &request).is_ok_and(|spec| demotes(&node, &spec))
         {
@@ -77,13 +75,6 @@ impl NodeService for Api {
             let expect = (request.version != 0).then_some(request.version);
             let spec = changes::node(&node.spec, &request).map_err(|error| invalid(&error))?;
             let promoted = spec.role == Role::Manager && node.spec.role == Role::Worker;
-            if promoted && recovered && level_of(&node.description.engine_version) == 0 {
-                let what = format!("node {} cannot be promoted", node.description.hostname);
-                let why =
-                    "it runs Weft 0.1.0, which cannot join the managers of a recovered cluster";
-                let hint = "upgrade Weft there first".to_owned();
-                return Err(refused(&Rejected::Forbidden { what, why: why.to_owned(), hint }));
-            }
             if promoted && node.description.closed {
                 let (name, port) = (&node.description.hostname, node.description.address.port());
                 return Err(refused(&Rejected::Forbidden {

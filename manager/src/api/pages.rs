@@ -20,8 +20,7 @@ pub(super) fn has_labels(
 }
 
 /// Returns the objects after the one with the ID `token`, ordered by ID, and the token of the next
-/// page, which is empty on the last one. A `size` of 0 returns all objects, as clients before 0.2.0
-/// expect.
+/// page, which is empty on the last one. A `size` of 0 returns all objects.
 pub(super) fn page<'a, T: 'a, W: Message>(
     objects: impl Iterator<Item = &'a Arc<T>>,
     id: impl Fn(&T) -> String,

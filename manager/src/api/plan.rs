@@ -46,7 +46,7 @@ pub(super) fn of(
 pub(super) fn applied(state: &State, command: Command) -> Result<State, Status> {
     let proposal =
         Proposal { request: None, now: state.now(), commands: vec![command], note: None };
-    state.raise_for(&proposal).map_err(|error| refused(&error))?;
+    state.check_understood(&proposal).map_err(|error| refused(&error))?;
     Ok(state.attempt(&proposal).map_err(|error| refused(&error))?.0)
 }
 

@@ -17,10 +17,7 @@ use weft_proto::{
     v1,
 };
 
-use crate::https::pem::{Leaf, is_tidy};
-
-/// Level from which nodes tidy a certificate's text for their edge.
-const TIDY_LEVEL: weft_model::schema::Level = 3;
+use crate::https::pem::Leaf;
 
 /// Checks the certificates that a command would give to routes.
 pub(super) fn check_command(state: &State, command: &Command, now: Time) -> Result<(), Status> {
@@ -135,11 +132,6 @@ fn check(
             .hint("the secret needs the host's valid certificate, its chain and its key, as from: cat fullchain.pem key.pem"))
     };
     let leaf = Leaf::serving(data, host).map_err(refusal)?;
-    if !before.supports(TIDY_LEVEL) && !is_tidy(data) {
-        let why =
-            "needs UTF-8, and each BEGIN at the start of a line, until all nodes are upgraded";
-        return Err(refusal(why.to_owned()));
-    }
     let present = origins().min().and_then(|tls| served(before, host, tls));
     present.and_then(|it| leaf.worse_than(&it, now)).map_or(Ok(()), |why| Err(refusal(why)))
 }

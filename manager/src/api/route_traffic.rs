@@ -101,7 +101,5 @@ fn was_for_present_holder(state: &State, request: &v1::RoutedRequest) -> bool {
 
 fn notice(missing: &BTreeSet<String>) -> Option<String> {
     let names = short_list(missing);
-    (!names.is_empty()).then(|| {
-        format!("the requests at {names} are missing: no answer, or a release before 0.4.0")
-    })
+    (!names.is_empty()).then(|| format!("the requests at {names} are missing: no answer"))
 }

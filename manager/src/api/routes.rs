@@ -14,7 +14,7 @@ use weft_proto::{
         level,
         port::short_list,
         route,
-        status::{hinted, refused},
+        status::{hinted, invalid, refused},
     },
     v1::{self, route_service_server::RouteService},
     well_known::FieldMask,
@@ -150,7 +150,8 @@ fn creation(
     let (present, mut commands) = (state.route(&spec.name).ok(), Vec::new());
     let mut spec = spec.clone();
     if let Some((owner, old)) = present {
-        let level = level::of_sender("CreateRouteRequest", request, request.schema_level, &[]);
+        let level = level::of_sender("CreateRouteRequest", request, request.schema_level, &[])
+            .map_err(|error| invalid(&error))?;
         level::keep_newer("RouteSpec", &mut spec, || route::spec(old), level);
         if !request.replace {
             let message = format!("route {old} already leads to {}:{}", owner.spec.name, old.port);

@@ -52,23 +52,6 @@ pub(super) fn parse_spec(
     state.confine(&mut spec);
     refuse_duplicate_networks(state, &spec).map_err(|error| invalid(&error))?;
     spec.check().and_then(|()| templates::check(&spec)).map_err(|error| invalid(&error))?;
-    // A setting without effect is no reason to refuse a service during an upgrade.
-    if !state.supports(weft_model::spec::UnusedLog::LEVEL) {
-        spec.unused_log = Default::default();
-        spec.container.init_declined = false;
-    }
-    if !state.supports(weft_model::spec::ContainerSpec::APPARMOR_LEVEL) {
-        spec.container.forget_builtin_apparmor();
-    }
-    if !state.supports(weft_model::spec::Placement::PLATFORMS_LEVEL) {
-        spec.placement.platforms.clear();
-        spec.host_lines.clear();
-    }
-    // A project can still be deployed during an upgrade, as it was before.
-    if !state.supports(ServiceSpec::PROJECT_LEVEL) {
-        spec.in_project = false;
-        spec.readiness = wire.readiness.unwrap_or(false);
-    }
     crate::dispatcher::check_total(&spec).map_err(|error| invalid(&error))?;
     Ok(spec)
 }

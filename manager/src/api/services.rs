@@ -5,15 +5,15 @@ use std::{collections::BTreeMap, sync::Arc};
 use tonic::{Code, Request, Response, Status};
 use weft_manager_controller::{
     default_network,
-    hosts::former,
+    hosts::project,
     ids::{IdSource, SeededIds},
     ingress,
     volumes::{notices, writers},
 };
 use weft_model::{
-    Command, Service, ServiceId, State, Task, access,
+    Command, Service, ServiceId, State, access,
     command::UpdateKind,
-    object::{StackRelease, UpdateState},
+    object::UpdateState,
     spec::{ServicePort, ServiceSpec},
 };
 use weft_proto::{
@@ -150,7 +150,7 @@ impl ServiceService for Api {
             })?;
             let version = Some(service.meta.version);
             let mut previous = previous.clone();
-            former::carry_over(state, &service, &mut previous);
+            project::carry_over(&service, &mut previous);
             previous.keep_registry_auth(&service.spec);
             if keep_restrictions {
                 state.keep_confined(&mut previous);
@@ -276,8 +276,7 @@ pub(super) fn requested_update(
     state.choose_default_network(&mut spec, Some(&service.spec));
     prepare_ports(state, &mut spec, &service.spec.ports)?;
     spec.force_update = service.spec.force_update + u64::from(request.force);
-    spec.in_project |=
-        request.force && request.keep_files && state.supports(ServiceSpec::PROJECT_LEVEL);
+    spec.in_project |= request.force && request.keep_files;
     let discards_files = spec.in_project && request.force && !request.keep_files;
     spec.recreated = if discards_files { spec.force_update } else { service.spec.recreated };
     if spec.mode.is_job() && !spec.makes_same_tasks(&service.spec) {
@@ -285,28 +284,26 @@ pub(super) fn requested_update(
     }
     let expect = (request.version != 0).then_some(request.version);
     let is_held_back = supersedes(state, service, &spec);
-    let can_amend = can_amend(state, service, &spec);
-    let is_same_file = matches!(source, Source::File(_))
-        && former::differ_only_by_client(state, &service.spec, &spec)
-        && state.supports(StackRelease::LEVEL);
-    let kind = match resumes(state, service, &spec) {
+    let can_amend = can_amend(service, &spec);
+    let is_same_file =
+        matches!(source, Source::File(_)) && project::differ_only_in_project(&service.spec, &spec);
+    let kind = match resumes(service, &spec) {
         true => UpdateKind::Resume,
         // There is nothing to undo, so a rollback still returns to the release before.
         false if is_same_file => UpdateKind::Supersede,
         false if is_held_back && can_amend => UpdateKind::Amend,
         false if is_held_back => UpdateKind::Supersede,
         false if service.release_on_trial().is_some() && can_amend => UpdateKind::Adjust,
-        false if interrupts_trial(state, service, &spec) => UpdateKind::Supersede,
+        false if interrupts_trial(service, &spec) => UpdateKind::Supersede,
         false => UpdateKind::Update,
     };
     update(state, service, spec, expect, kind)
 }
 
 /// Returns whether a spec leaves the last update as it is, and can be repeated in the spec before it.
-fn can_amend(state: &State, service: &Service, spec: &ServiceSpec) -> bool {
+fn can_amend(service: &Service, spec: &ServiceSpec) -> bool {
     spec.makes_same_tasks(&service.spec)
         && service.previous.as_ref().is_some_and(|previous| !previous.makes_same_tasks(spec))
-        && state.supports(ServiceSpec::AMEND_LEVEL)
 }
 
 /// Returns the command that limits an update which has just begun to some slots.
@@ -317,7 +314,7 @@ pub(super) fn pause_after(service: &Service, slots: u32) -> Option<Command> {
 
 /// Returns whether a spec repeats a paused update, at most with other settings for updates. Any
 /// other change, such as scaling, must not spread a release that has failed.
-fn resumes(state: &State, service: &Service, spec: &ServiceSpec) -> bool {
+fn resumes(service: &Service, spec: &ServiceSpec) -> bool {
     let present = &*service.spec;
     let repeated = || ServiceSpec {
         update: present.update,
@@ -328,7 +325,7 @@ fn resumes(state: &State, service: &Service, spec: &ServiceSpec) -> bool {
         registry_auth: present.registry_auth.clone(),
         ..spec.clone()
     };
-    service.is_paused() && repeated() == *present && state.supports(Task::HANDOVER_LEVEL)
+    service.is_paused() && repeated() == *present
 }
 
 /// Returns a warning for the rollback of a service whose last change was an automatic one.
@@ -368,7 +365,7 @@ pub(super) fn changed(
             service.spec.name
         ));
     }
-    // Clients before 0.5.0 read no header.
+    // For programs that do not read the header.
     notices.extend(manager.openings());
     notices.extend(access::unmatched_rules(state, &service.spec));
     notices.extend(service.spec.new_limits(service.previous.as_deref()));

@@ -67,10 +67,7 @@ impl DispatcherService for Api {
         let id = calling_node(&request)?;
         let LeaveClusterRequest { boot_id, machine, abandon, .. } = request.into_inner();
         let start = Start { boot: boot_id, machine };
-        // Nodes of 0.1.0 do not send their boot ID.
-        if !start.boot.is_empty()
-            && let Err(end) = manager.core.handler().admit(id, &start).await
-        {
+        if let Err(end) = manager.core.handler().admit(id, &start).await {
             return Err(copy(end.to_string()));
         }
         match abandon {

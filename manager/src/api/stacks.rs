@@ -6,9 +6,9 @@ mod history;
 mod hosts;
 mod life_cycle;
 mod obstacles;
-mod older;
 mod remove;
 mod rollback;
+mod unknown_fields;
 mod wait;
 
 use std::sync::Arc;
@@ -59,7 +59,6 @@ impl StackService for Api {
         let routes = request.services.iter().flat_map(|spec| &spec.routes);
         manager.warn(weft_proto::convert::route::widened(routes.flat_map(|route| &route.allow)));
         let present = manager.view();
-        manager.warn(older::project_notice(&present, &request));
         // A deployment that is repeated closes nothing, but what the first has closed may still be open.
         manager.warn(present.nodes().filter_map(|node| {
             Some(format!(

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
-use weft_model::compatibility::Former;
 use weft_model::{Command, NodeId, object::NodeState};
 use weft_proto::{
     convert::{session::Reports, value},
@@ -44,10 +43,7 @@ pub(super) async fn take(
     for command in report_commands(&state, id, reports.reports) {
         core.write(vec![command]).await?;
     }
-    let grace = match cluster.spec.daemon_grace_period {
-        None if state.keeps(Former::StoppedIsDown) => Duration::ZERO,
-        _ => cluster.spec.daemon_grace(),
-    };
+    let grace = cluster.spec.daemon_grace();
     let limit = grace.max(node.spec.down_after.unwrap_or(core.timings.down));
     let passed = match node.state {
         NodeState::Silent => core.clock.now().since(node.since),

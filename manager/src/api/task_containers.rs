@@ -9,7 +9,7 @@ use weft_model::{Node, Task, object::NodeState};
 use weft_proto::{
     convert::{
         environment::{Environment as _, HideEnvironment, shown_to},
-        status::{elsewhere, hinted},
+        status::hinted,
     },
     v1::{
         AgentLogsRequest, ContainerLogsRequest, ExecRequest, ExecResponse, GetContainerRequest,
@@ -94,18 +94,8 @@ impl ContainerLocation {
     }
 
     fn refused(&self, status: &Status) -> Status {
-        let name = &self.node.description.hostname;
         match status.code() {
             Code::Unavailable => self.unreachable(status.message()),
-            Code::Unimplemented => {
-                let version = &self.node.description.engine_version;
-                let message = format!(
-                    "task {} runs on node {name}, where Weft {version} accepts this command only from the node's own \
-                     administrators",
-                    self.task.name()
-                );
-                elsewhere(Code::FailedPrecondition, message, &format!("node {name}"))
-            }
             _ => status.clone(),
         }
     }

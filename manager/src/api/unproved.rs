@@ -5,25 +5,24 @@ use std::sync::Arc;
 use weft_manager_controller::hold;
 use weft_model::{
     Service, State,
-    object::{StackRelease, UpdateState},
+    object::UpdateState,
     spec::{FailureAction, ServiceSpec},
 };
 
 /// Returns whether a spec replaces one that has not passed, to which no rollback must lead.
 pub(super) fn replaces_unproved(state: &State, service: &Service, spec: &ServiceSpec) -> bool {
-    supersedes(state, service, spec) || interrupts_trial(state, service, spec)
+    supersedes(state, service, spec) || interrupts_trial(service, spec)
 }
 
 /// Returns whether a spec replaces a release that may still be rolled back automatically. That release has
 /// not passed, so no rollback must lead to it.
-pub(super) fn interrupts_trial(state: &State, service: &Service, spec: &ServiceSpec) -> bool {
+pub(super) fn interrupts_trial(service: &Service, spec: &ServiceSpec) -> bool {
     let is_judged = service.spec.update.failure_action == FailureAction::Rollback
         || service.spec.max_errors_ppm.is_some();
     is_judged
         && service.release_on_trial().is_some()
         && !spec.makes_same_tasks(&service.spec)
         && service.previous.as_ref().is_some_and(|previous| !previous.makes_same_tasks(spec))
-        && state.supports(StackRelease::LEVEL)
 }
 
 /// Returns whether a spec replaces one that is held back while tasks of the previous spec serve.
@@ -40,5 +39,4 @@ pub(super) fn supersedes(state: &State, service: &Service, spec: &ServiceSpec) -
                 .tasks_of(service.id)
                 .any(|task| task.awaits_members() && task.spec_version != service.spec_version))
         && service.previous.as_ref().is_some_and(serves)
-        && state.supports(StackRelease::LEVEL)
 }

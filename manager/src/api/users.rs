@@ -10,7 +10,7 @@ use weft_model::{
     Command, State, Time,
     credential::{Kind, Validity},
     spec::{Field, Invalid, check_name},
-    team::{User, UserLogin, UserToken},
+    team::{User, UserToken},
 };
 use weft_proto::{
     convert::{
@@ -195,15 +195,11 @@ impl UserService for Api {
             .sign_csr(&request.csr, &subject, ttl, system_time(now))
             .map_err(|error| not_signed(&error))?;
         let cluster = cluster(&state)?;
-        let has_rotated = cluster.root_rotation.is_some() || !cluster.former_roots.is_empty();
-        // The record alone is no reason to close the way back to 0.4.0.
-        let is_recorded =
-            state.level() >= UserLogin::LEVEL || has_rotated && state.supports(UserLogin::LEVEL);
-        if user.token.as_ref().map_or(is_recorded, |token| !token.is_key) {
+        if user.token.as_ref().is_none_or(|token| !token.is_key) {
             let used = |state: &State, _: &mut dyn IdSource| {
                 let present =
                     state.users().find(|other| other.id == user.id && other.token == user.token);
-                let login = is_recorded.then(|| cluster.user_login(now + ttl));
+                let login = Some(cluster.user_login(now + ttl));
                 let next = User { token: None, login, ..User::clone(present.ok_or_else(unknown)?) };
                 Ok(Command::PutUser { user: Arc::new(next) })
             };

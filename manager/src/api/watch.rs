@@ -42,7 +42,7 @@ use crate::{
     shared::no_leader,
 };
 
-/// The kinds of a watch that names none. Clients of earlier releases expect no others.
+/// The kinds of a watch that names none. Such programs expect no others.
 const DEFAULT: [&str; 4] = ["node", "network", "service", "task"];
 /// Hint for a revision from which a watch cannot continue.
 const START_AGAIN: &str = "start again from revision 0";

@@ -12,13 +12,9 @@ use weft_manager_controller::templates;
 use weft_model::{
     Change, NetworkId, NodeId, State,
     assignments::{Group, Item, Key, ServiceGroups, ServiceItems, ServiceLabels},
-    schema::Level,
     state::differences,
 };
 use weft_proto::convert::session::SharedItem;
-
-/// Level from which nodes understand [`Change::patch`].
-const PATCHES: Level = 1;
 
 /// Number of services that count as one item: unchanged ones cost little, because copies share them.
 const SERVICES_PER_ITEM: usize = 20;
@@ -202,11 +198,7 @@ impl Groups {
     }
 
     /// Returns the changes and items that turn these items into those of `next`, for a node of `level`.
-    pub(super) fn changes_to(
-        &self,
-        next: &Self,
-        level: Level,
-    ) -> (Vec<Change>, Vec<Arc<SharedItem>>) {
+    pub(super) fn changes_to(&self, next: &Self) -> (Vec<Change>, Vec<Arc<SharedItem>>) {
         let items =
             differences(self.others.iter(), next.others.iter()).into_iter().flat_map(|group| {
                 let [old, new] =
@@ -216,8 +208,7 @@ impl Groups {
         let mut shared = Vec::new();
         let changes = items.filter_map(|pair| match pair.new {
             Some(new) => {
-                let old = pair.old.filter(|_| level >= PATCHES);
-                let patch = old.and_then(|old| Change::patch(&old.item, &new.item));
+                let patch = pair.old.and_then(|old| Change::patch(&old.item, &new.item));
                 shared.extend(patch.is_none().then(|| Arc::clone(new)));
                 patch
             }

@@ -15,7 +15,6 @@ use weft_model::{
     Assignments, Change, Command, Node, NodeId, Proposal, State, TunnelReport,
     command::TaskReport,
     object::{NodeDescription, NodeState},
-    schema::level_of,
     spec::Role,
 };
 use weft_proto::convert::session::{AssignmentsUpdate, Reports};
@@ -227,6 +226,7 @@ impl<L: StateStore> Session<'_, L> {
         self.description.clone_from(&hello.description);
         let (id, state) = (self.node, self.handler.state_store.view());
         let node = state.node(id).ok_or(SessionEnd::NotMember { node: id })?;
+        state.check_takes_part(&hello.description).map_err(SessionEnd::Refused)?;
         // A worker that was just demoted may still report its old store. A store that the state has
         // is not written again, because a demotion that forgets it may be ahead in the log.
         let is_new = node.spec.role == Role::Manager && node.raft_incarnation != self.store;
@@ -340,7 +340,7 @@ impl<L: StateStore> Session<'_, L> {
         sessions.changes().follow(state_store.view(), self.needed, sessions.round());
         let since = self.sent.as_ref().map(|_| self.compared);
         let (state, groups) = sessions.changes().latest(self.node, since);
-        let node = state.node(self.node).ok_or(SessionEnd::NotMember { node: self.node })?;
+        state.node(self.node).ok_or(SessionEnd::NotMember { node: self.node })?;
         self.compared = state.revision();
         let Some(groups) = groups else {
             self.registered.level(state.revision());
@@ -354,8 +354,7 @@ impl<L: StateStore> Session<'_, L> {
         let nothing = Default::default();
         let (sent, sent_groups) = self.sent.as_ref().unwrap_or(&nothing);
         let mut changes = sent.changes_to(&next);
-        let (more, shared) =
-            sent_groups.changes_to(&groups, level_of(&node.description.engine_version));
+        let (more, shared) = sent_groups.changes_to(&groups);
         changes.extend(more);
         // An item that has moved to another group is dropped and then set.
         changes.sort_by_key(|change| matches!(change, Change::Set(..)));
@@ -393,7 +392,7 @@ fn displacements(state: &State, id: NodeId, new: &NodeDescription) -> Vec<Comman
 pub(crate) fn other_machines_at(state: &State, new: &NodeDescription) -> Vec<Command> {
     let others = state.nodes_at(new).into_iter().filter(|node| {
         let old = &node.description;
-        // Nodes of 0.1.0 do not identify their machine.
+        // A machine may lack an ID.
         let is_other = !new.machine.is_empty() && old.machine != new.machine;
         let down = node.state == NodeState::Down && node.spec.role == Role::Worker;
         let has_moved = node.left && old.address != new.address;

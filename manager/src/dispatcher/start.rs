@@ -16,8 +16,7 @@ impl Start {
         Self { boot: hello.boot_id.clone(), machine: hello.description.machine.clone() }
     }
 
-    /// Returns whether `other` may be a start on another machine. Nodes of 0.1.0 do not send a
-    /// machine ID.
+    /// Returns whether `other` may be a start on another machine. A machine may lack an ID.
     pub(super) fn may_be_elsewhere(&self, other: &Self) -> bool {
         are_different(&self.machine, &other.machine).unwrap_or(self.boot != other.boot)
     }

@@ -34,11 +34,9 @@ pub enum Credential {
         cluster: String,
         /// Time of signing, in whole seconds.
         issued: Time,
-        /// End of the validity. Managers before 0.4.0 do not send it.
-        #[serde(default)]
+        /// End of the validity.
         expires: Option<Time>,
-        /// Serial number in lower-case hexadecimal. Managers of earlier versions do not send it.
-        #[serde(default)]
+        /// Serial number in lower-case hexadecimal.
         serial: String,
         /// ID of the root that signed it, if that root was trusted at the time.
         #[serde(default)]

@@ -631,7 +631,7 @@ mod tests {
     fn default_details_repeat_the_message() {
         let explained = with_some_reason(Status::unavailable("no way through").into_http());
         let status = Status::from_header_map(explained.headers()).expect("an error");
-        assert_eq!(details::sent(&status).reason, "UNAVAILABLE");
+        assert_eq!(details::info(&status).reason, "UNAVAILABLE");
         assert_eq!(status.message(), "no way through");
         assert!(String::from_utf8_lossy(status.details()).contains("no way through"));
     }

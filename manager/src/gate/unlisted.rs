@@ -1,8 +1,7 @@
 //! Valid client certificates that the state does not have.
 //!
-//! Releases before 0.4.0 accepted those that a restore had forgotten. They keep working, and are
-//! recorded at their next use, so that they are listed and can be revoked. After a recovery by a
-//! later release, they are refused.
+//! They are recorded at their next use, so that they are listed and can be revoked. A recovery that has
+//! written [`ClientCertificate::UNLISTED`] refuses them.
 
 use std::time::Duration;
 

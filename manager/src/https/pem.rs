@@ -2,10 +2,7 @@
 
 use std::time::Duration;
 
-use rustls::{
-    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
-    sign::CertifiedKey,
-};
+use rustls::{pki_types::CertificateDer, sign::CertifiedKey};
 use weft_identity::pem::{self, PemError};
 use weft_model::{Time, secret::SecretData, spec::escape};
 use x509_parser::{
@@ -126,14 +123,6 @@ impl Leaf {
     }
 }
 
-/// Returns whether nodes of release 0.3.0, which do not [tidy](pem::tidy) a text, find all of it.
-pub(crate) fn is_tidy(pem: &SecretData) -> bool {
-    let text = pem.text();
-    let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
-    chain.ok() == pem::certificates(&text).ok()
-        && PrivateKeyDer::from_pem_slice(text.as_bytes()).is_ok()
-}
-
 fn parse(der: &[u8]) -> Result<X509Certificate<'_>, String> {
     let parsed = parse_x509_certificate(der).map(|(_, parsed)| parsed);
     parsed.map_err(|error| format!("has a damaged certificate: {error}"))
@@ -180,7 +169,6 @@ mod tests {
             let own = params.signed_by(&key, &issuer).unwrap().pem();
             let text =
                 [own.trim(), chain.trim(), &key.serialize_pem()].concat().into_bytes().into();
-            assert!(!is_tidy(&text));
             Leaf::serving(&text, "a.test").unwrap()
         };
         let (host, chain) = (|years| params("a.test", years), &issuer.pem());

@@ -7,7 +7,7 @@ use std::{
 };
 
 use tokio::time::{sleep, timeout};
-use tonic::{Code, Status};
+use tonic::Status;
 use tracing::{info, warn};
 use weft_model::{
     Node, NodeId, State,
@@ -111,8 +111,6 @@ async fn replicate(core: &Core, state: &State) -> bool {
                     info!(image, node, "copied an image that is in no registry");
                     copies += 1;
                 }
-                // The node is older than 0.5.0.
-                Err(status) if status.code() == Code::Unimplemented => {}
                 Err(status) => {
                     warn!(
                         image,

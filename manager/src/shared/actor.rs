@@ -7,7 +7,7 @@ use weft_manager_controller::ids::{IdSource, SeededIds};
 use weft_model::{
     Command, Digest, Named, Proposal, State,
     access::{self, Guard},
-    team::{self, Deed, Grant, Note, Right},
+    team::{Deed, Grant, Note, Right},
 };
 use weft_proto::{
     convert::{
@@ -73,11 +73,7 @@ impl Actor {
         }
         actor.access.store((change != v1::AccessChange::default()).then(|| Arc::new(change)));
 
-        let is_understood = state.level() >= team::LEVEL
-            || state.manager_nodes().all(|node| {
-                weft_model::schema::level_of(&node.description.engine_version) >= team::LEVEL
-            });
-        is_understood.then(|| Arc::new(Note { actor: actor.name.clone(), deeds }))
+        Some(Arc::new(Note { actor: actor.name.clone(), deeds }))
     }
 
     /// A repeated request gets its result before any check, and so must be the user's own.

@@ -49,8 +49,8 @@ impl RaftLine {
             if let Some(response) = self.exchange(request.clone()).await {
                 return Ok(response);
             }
-            // Managers of 0.1.0 have no streams, and a new store accepts only single calls until
-            // it has the sender in its state. Raft tolerates a message that arrives twice.
+            // A new store accepts only single calls until it has the sender in its state.
+            // Raft tolerates a message that arrives twice.
             *self.lock() = Streams { idle: Vec::new(), failed: Some(Instant::now()) };
         }
         Ok(RaftServiceClient::new(self.channel.clone()).call(request).await?.into_inner())

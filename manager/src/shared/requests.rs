@@ -6,7 +6,7 @@ use std::{
 };
 
 use weft_manager_health::request::Request;
-use weft_model::{Node, NodeId, State, Task, schema::Level};
+use weft_model::{Node, NodeId, State, Task};
 use weft_proto::{
     convert::value,
     v1::{self, agent_service_client::AgentServiceClient},
@@ -22,7 +22,6 @@ const SAMPLE: usize = 4_000;
 const SAMPLE_OF_EDGE_MIN: usize = 20;
 /// Most tasks in one probe.
 pub(crate) const PROBED_MAX: usize = 8;
-const PROBES_LEVEL: Level = 4;
 
 /// Remembers the time of the last known request of each edge.
 #[derive(Default)]
@@ -110,9 +109,7 @@ impl Core {
 }
 
 pub(crate) fn can_probe(node: &Node) -> bool {
-    node.is_edge()
-        && node.in_touch()
-        && weft_model::schema::level_of(&node.description.engine_version) >= PROBES_LEVEL
+    node.is_edge() && node.in_touch()
 }
 
 fn evidence(state: &State, request: v1::RoutedRequest) -> Request {

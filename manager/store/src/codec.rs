@@ -49,25 +49,23 @@ pub fn encode<T: Serialize>(what: &'static str, value: &T) -> Result<Vec<u8>, Co
 }
 
 /// Decodes the output of [`encode`].
-pub(crate) fn decode<T: DeserializeOwned>(
-    what: &'static str,
-    bytes: &[u8],
-) -> Result<T, CodecError> {
+pub fn decode<T: DeserializeOwned>(what: &'static str, bytes: &[u8]) -> Result<T, CodecError> {
     msgpack::decode(bytes).map_err(|error| CodecError::Decode { what, reason: error.to_string() })
 }
 
 /// Field of a node in which unknown parts may be skipped: the node sends it again in each session.
 const REPEATED: &str = "description";
 
-/// Decodes the output of [`encode`], and refuses unknown fields. Skipping them would make this
-/// manager's state differ from those of the others.
+/// Decodes the output of [`encode`], and refuses unknown fields that are not `retired`. Skipping them
+/// would make this manager's state differ from those of the others.
 pub fn decode_whole<T: DeserializeOwned>(
     what: &'static str,
     bytes: &[u8],
+    retired: &[&str],
 ) -> Result<T, CodecError> {
     let mut unknown = None;
     let value = msgpack::decode_reporting(bytes, &mut |path| {
-        if !path.contains(&REPEATED) {
+        if !path.contains(&REPEATED) && path.last().is_none_or(|name| !retired.contains(name)) {
             unknown.get_or_insert_with(|| path.join("."));
         }
     })
@@ -182,14 +180,15 @@ mod tests {
         assert_eq!(decode::<Old>("old", &new), Ok(Old { name: "n".into() }));
         let old = encode("old", &Old { name: "o".into() }).expect("encodes");
         assert_eq!(decode::<New>("new", &old), Ok(New { extra: 0, name: "o".into() }));
-        assert_eq!(decode_whole::<New>("new", &old), Ok(New { extra: 0, name: "o".into() }));
-        let refused = decode_whole::<Old>("old", &new);
+        assert_eq!(decode_whole::<New>("new", &old, &[]), Ok(New { extra: 0, name: "o".into() }));
+        assert_eq!(decode_whole::<Old>("old", &new, &["extra"]), Ok(Old { name: "n".into() }));
+        let refused = decode_whole::<Old>("old", &new, &["other"]);
         assert!(
             matches!(&refused, Err(CodecError::Unknown { field, .. }) if field == "extra"),
             "{refused:?}"
         );
         let described = encode("a node", &Node { description: New { extra: 4, name: "n".into() } });
-        let described = decode_whole::<Node<Old>>("a node", &described.expect("encodes"));
+        let described = decode_whole::<Node<Old>>("a node", &described.expect("encodes"), &[]);
         assert_eq!(described, Ok(Node { description: Old { name: "n".into() } }));
     }
 }

@@ -41,7 +41,7 @@ const CHUNK: &str = ".wal";
 /// Free space of a store's disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Space {
-    /// Above the reserve. Managers of earlier versions do not send it.
+    /// Above the reserve.
     #[default]
     Enough,
     /// Below the reserve: only essential proposals are taken.

@@ -15,9 +15,6 @@ use weft_proto::file;
 use crate::directory::{list_dir, make_private_dir, sync_dir};
 use crate::log::memory::MemoryDisk;
 
-/// Suffix of a file that is still being written.
-/// Release 0.1.0 used the second one.
-const UNFINISHED: [&str; 2] = [file::UNFINISHED, ".tmp"];
 /// Suffix of a file's twin, whose blocks are used for the next content.
 const TWIN: &str = ".twin";
 
@@ -33,10 +30,7 @@ impl Files {
     pub(crate) fn open(self) -> io::Result<Self> {
         if let Files::Disk(dir) = &self {
             make_private_dir(dir)?;
-            for name in list_dir(dir)?
-                .iter()
-                .filter(|name| UNFINISHED.iter().any(|end| name.ends_with(end)))
-            {
+            for name in list_dir(dir)?.iter().filter(|name| name.ends_with(file::UNFINISHED)) {
                 fs::remove_file(dir.join(name))?;
             }
         }
@@ -191,7 +185,7 @@ mod tests {
     #[test]
     fn an_unfinished_file_is_removed() {
         let dir = tempfile::tempdir().expect("a directory");
-        fs::write(dir.path().join("a.tmp"), "half").expect("writes");
+        fs::write(dir.path().join("a.new"), "half").expect("writes");
         let files = Files::Disk(dir.path().into()).open().expect("opens");
         assert_eq!(files.list().expect("lists"), Vec::<String>::new());
     }

@@ -19,8 +19,8 @@ use crate::message::MAX_PROPOSAL_BYTES;
 use crate::node::RaftNode;
 use crate::types::Blob;
 use crate::{
-    Backend, FatalError, Leadership, Machine, OpenError, Proposals, ProposeError, ReadError,
-    StoreConfig, Transport,
+    Backend, FatalError, Leadership, Machine, Migrations, OpenError, Proposals, ProposeError,
+    ReadError, StoreConfig, Transport,
 };
 
 /// Maximum time for which `shutdown` waits until the library has stopped using the files.
@@ -60,7 +60,17 @@ impl<M: Machine> Store<M> {
         backend: Backend,
         transport: T,
     ) -> Result<Self, OpenError> {
-        Ok(Store { node: Arc::new(RaftNode::open(config, backend, transport).await?) })
+        Self::open_migrating(config, backend, transport, Migrations::default()).await
+    }
+
+    /// Opens a store that earlier releases may have written, or write at other managers.
+    pub async fn open_migrating<T: Transport>(
+        config: StoreConfig,
+        backend: Backend,
+        transport: T,
+        migrations: Migrations<M>,
+    ) -> Result<Self, OpenError> {
+        Ok(Store { node: Arc::new(RaftNode::open(config, backend, transport, migrations).await?) })
     }
 
     /// Returns the state as last applied here. Never waits; the state may be behind the leader's.
@@ -161,7 +171,7 @@ impl<M: Machine> Store<M> {
         }
         // In the log, a command that cannot be decoded would stop this manager at every start, and
         // the others would refuse it together with all later entries.
-        if let Err(error) = codec::decode_whole::<M::Proposal>("a proposal", &bytes) {
+        if let Err(error) = codec::decode_whole::<M::Proposal>("a proposal", &bytes, &[]) {
             tracing::error!(%error, "refusing a proposal that could not be applied");
             return Err(ProposeError::Encode { reason: error.to_string() });
         }

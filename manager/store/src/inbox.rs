@@ -12,7 +12,6 @@ use crate::Machine;
 use crate::assembly::Assembly;
 use crate::codec;
 use crate::context::RaftContext;
-use crate::decoded::Decoded;
 use crate::disk_space::Space;
 use crate::fence::Refusal;
 use crate::files::Files;
@@ -75,7 +74,7 @@ impl<M: Machine> Inbox<M> {
             Body::Append(rpc) => {
                 let term = rpc.vote.leader_id.term;
                 self.context.lag().record_message(request.from, term, Instant::now());
-                check_commands::<M>(&rpc, &self.view.decoded)?;
+                check_commands(&rpc, &self.view)?;
                 // Reads wait for the empty entry of a new leader, which fits where votes do. The
                 // leader sends it together with entries that are here already.
                 let applied = *self.view.applied.borrow();
@@ -128,7 +127,7 @@ impl<M: Machine> Inbox<M> {
         let Some(sealed) = added else { return Ok(Answer::Piece) };
         // The library treats a snapshot that cannot be installed as a disk error, and stops.
         let unpacked = snapshot::unpack(&sealed)
-            .and_then(|(meta, state)| codec::decode_whole::<M>("the state", &state).map(|_| meta));
+            .and_then(|(meta, state)| self.view.decode::<M>("the state", &state).map(|_| meta));
         let meta = unpacked.map_err(|error| Refusal::Unreadable { reason: error.to_string() })?;
         let snapshot = Snapshot { meta, snapshot: sealed };
         let installed = self.raft.install_full_snapshot(vote, snapshot).await.map_err(stopped)?;
@@ -140,13 +139,14 @@ impl<M: Machine> Inbox<M> {
 /// when they are applied; if refused, they arrive again after its upgrade.
 fn check_commands<M: Machine>(
     rpc: &AppendEntriesRequest<TypeConfig>,
-    decoded: &Decoded<M::Proposal>,
+    view: &View<M>,
 ) -> Result<(), Refusal> {
     for entry in &rpc.entries {
         if let EntryPayload::Normal(command) = &entry.payload {
-            let proposal = codec::decode_whole("a command", &command.0)
+            let proposal = view
+                .decode("a command", &command.0)
                 .map_err(|error| Refusal::UnknownCommand { reason: error.to_string() })?;
-            decoded.keep(entry.log_id.index, command.0.clone(), proposal);
+            view.decoded.keep(entry.log_id.index, command.0.clone(), proposal);
         }
     }
     Ok(())
@@ -199,7 +199,8 @@ mod tests {
 
     #[test]
     fn a_command_of_a_later_version_is_not_acknowledged() {
-        let check = |command| check_commands::<Old>(&append(&command), &Decoded::default());
+        let check =
+            |command| check_commands::<Old>(&append(&command), &View::new(Default::default()));
         assert_eq!(check(NewCommand::Known), Ok(()));
         let refused = check(NewCommand::Added { by: 2 });
         assert!(matches!(refused, Err(Refusal::UnknownCommand { .. })), "{refused:?}");

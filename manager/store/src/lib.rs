@@ -9,7 +9,7 @@
 //!
 //! Reading order: `handle`, `types` (type parameters of the library), `runtime` (seeded
 //! randomness), `codec` (encoding with a checksum), `files` and `log` (storage), `identity` and
-//! `fence` (who may take part), `machine` and `snapshot` (the state and its snapshots), `message`
+//! `fence` (who may take part), `machine`, `migrations` and `snapshot` (the state and its snapshots), `message`
 //! (messages), `context` (state shared by all messages), `network` (sending) and `inbox`
 //! (receiving), `batches` (group commit), `node`, `members` and `supervise` (the running store),
 //! `recover`.
@@ -39,6 +39,7 @@ mod log;
 mod machine;
 mod members;
 mod message;
+mod migrations;
 mod network;
 mod node;
 mod parts;
@@ -71,6 +72,7 @@ pub use high_water_mark::HighWaterMark;
 pub use identity::{IdentityError, next_group};
 pub use log::memory::{MemoryDisk, SyncFails};
 pub use message::{MAX_MESSAGE_BYTES, MAX_PROPOSAL_BYTES};
+pub use migrations::Migrations;
 pub use status::{Follower, Leadership, Member, Proposals, Role, Status};
 
 /// A deterministic state machine.
@@ -117,11 +119,11 @@ impl Machine for weft_model::State {
         &self,
         proposal: &weft_model::Proposal,
     ) -> Result<Option<weft_model::Proposal>, weft_model::Outcome> {
-        let raise = self.raise_for(proposal).map_err(|refused| weft_model::Outcome {
+        self.check_understood(proposal).map_err(|refused| weft_model::Outcome {
             results: proposal.commands.iter().map(|_| Err(refused.clone())).collect(),
         })?;
         let now = proposal.now;
-        Ok(raise.map(|raise| weft_model::Proposal {
+        Ok(self.due_level_change().map(|raise| weft_model::Proposal {
             request: None,
             now,
             commands: vec![raise],

@@ -15,12 +15,12 @@ use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use tokio::sync::watch;
 
-use crate::Machine;
 use crate::codec;
 use crate::decoded::Decoded;
 use crate::log::invalid;
 use crate::snapshot::{self, Snapshots};
 use crate::types::{Blob, Entry, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
+use crate::{Machine, Migrations};
 
 pub(crate) type Raft<M> = openraft::Raft<TypeConfig, MachineStore<M>>;
 
@@ -32,6 +32,7 @@ pub(crate) struct View<M: Machine> {
     /// Changes with `applied`, unless the entries have only changed workloads.
     pub(crate) cluster_changes: watch::Sender<()>,
     pub(super) decoded: Decoded<M::Proposal>,
+    pub(super) migrations: Migrations<M>,
     /// States after each entry since the last [`Self::take_applied_states`], so that watches on all managers
     /// see the same changes.
     trail: Mutex<VecDeque<Arc<M>>>,
@@ -41,6 +42,20 @@ pub(crate) struct View<M: Machine> {
 const TRAIL_MAX: usize = 1_024;
 
 impl<M: Machine> View<M> {
+    pub(crate) fn new(migrations: Migrations<M>) -> Self {
+        let (state, applied, cluster_changes, decoded, trail) = Default::default();
+        View { state, applied, cluster_changes, decoded, migrations, trail }
+    }
+
+    /// Decodes a command or a state.
+    pub(crate) fn decode<T: serde::de::DeserializeOwned>(
+        &self,
+        what: &'static str,
+        bytes: &[u8],
+    ) -> Result<T, codec::CodecError> {
+        codec::decode_whole(what, bytes, self.migrations.retired_fields)
+    }
+
     /// Returns and removes the states after each entry, oldest first.
     pub(crate) fn take_applied_states(&self) -> Vec<Arc<M>> {
         let mut trail = self.trail.lock().unwrap_or_else(PoisonError::into_inner);
@@ -53,13 +68,6 @@ impl<M: Machine> View<M> {
             trail.pop_front();
         }
         trail.push_back(state);
-    }
-}
-
-impl<M: Machine> Default for View<M> {
-    fn default() -> Self {
-        let (state, applied, cluster_changes, decoded, trail) = Default::default();
-        View { state, applied, cluster_changes, decoded, trail }
     }
 }
 
@@ -119,7 +127,7 @@ impl<M: Machine> MachineStore<M> {
             EntryPayload::Normal(command) => {
                 let proposal = match self.view.decoded.take(log_id.index, &command.0) {
                     Some(proposal) => proposal,
-                    None => codec::decode_whole("a command", &command.0).map_err(invalid)?,
+                    None => self.view.decode("a command", &command.0).map_err(invalid)?,
                 };
                 is_workload = M::is_workload(&proposal);
                 let result = self.apply_proposal(log_id.index, &proposal)?;
@@ -141,8 +149,8 @@ impl<M: Machine> MachineStore<M> {
     /// Applies a proposal. A panic, which would be a bug, becomes an error with the entry's index,
     /// and stops the engine; the partially changed state is never published.
     fn apply_proposal(&mut self, index: u64, proposal: &M::Proposal) -> io::Result<M::Outcome> {
-        let state = &mut self.state;
-        catch_unwind(AssertUnwindSafe(|| state.apply(index, proposal)))
+        let (state, apply) = (&mut self.state, self.view.migrations.apply);
+        catch_unwind(AssertUnwindSafe(|| apply(state, index, proposal)))
             .map_err(|_| io::Error::other(format!("applying log entry {index} panicked")))
     }
 
@@ -195,6 +203,7 @@ impl<M: Machine> RaftStateMachine<TypeConfig> for MachineStore<M> {
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, data: Bytes) -> io::Result<()> {
         let (snapshots, expected) = (self.snapshots.clone(), meta.clone());
+        let view = Arc::clone(&self.view);
         let state = self
             .work
             .run(move || {
@@ -202,7 +211,7 @@ impl<M: Machine> RaftStateMachine<TypeConfig> for MachineStore<M> {
                 if found != expected {
                     return Err(invalid("the snapshot has another log position than announced"));
                 }
-                let state = codec::decode_whole::<M>("the state", &bytes).map_err(invalid)?;
+                let state = view.decode::<M>("the state", &bytes).map_err(invalid)?;
                 snapshots.keep(&found, &data)?;
                 Ok(state)
             })

@@ -60,6 +60,7 @@ impl<M: Machine> RaftNode<M> {
         config: StoreConfig,
         backend: Backend,
         transport: T,
+        migrations: crate::Migrations<M>,
     ) -> Result<Self, OpenError> {
         config.validate()?;
         let mut rng = StdRng::seed_from_u64(config.seed);
@@ -82,7 +83,7 @@ impl<M: Machine> RaftNode<M> {
         let lag = Lag::new(config.timings.election_max, rng.random());
         let context = RaftContext::new(group, config.number, boot, room, mark, fence, lag);
         let context = Arc::new(context);
-        let view = Arc::new(View::default());
+        let view = Arc::new(View::new(migrations));
         let machine = MachineStore::<M>::new(snapshots.clone(), view.clone(), work);
         let network = Network { transport, context: context.clone() };
         let options = Arc::new(options(&config)?);

@@ -4,7 +4,7 @@ use std::io;
 
 use openraft::{EntryPayload, RaftLogReader as _};
 
-use crate::{Machine, Store, codec, log::invalid};
+use crate::{Machine, Store, log::invalid};
 
 impl<M: Machine> Store<M> {
     /// Returns the state after the proposal that follows the entry at `index`, whose result is `state`.
@@ -20,9 +20,9 @@ impl<M: Machine> Store<M> {
         for next in index + 1..=applied {
             let Some(entry) = log.try_get_log_entries(next..=next).await?.pop() else { break };
             if let EntryPayload::Normal(command) = entry.payload {
-                let proposal = codec::decode_whole("a command", &command.0).map_err(invalid)?;
+                let proposal = self.node.view.decode("a command", &command.0).map_err(invalid)?;
                 let mut state = state.clone();
-                state.apply(next, &proposal);
+                (self.node.view.migrations.apply)(&mut state, next, &proposal);
                 return Ok(Some(state));
             }
         }

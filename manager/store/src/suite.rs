@@ -41,7 +41,7 @@ impl StoreBuilder<TypeConfig, LogStore, Machined, TempDir> for OnDisk {
         let files = Files::Disk(dir.path().join("snapshots")).open().expect("a folder");
         let log = LogStore::new(Backend::Disk(log), cipher.clone()).expect("a log store");
         let (snapshots, work) = (Snapshots::new(files, cipher), Work::OnBlockingThreads);
-        Ok((dir, log, MachineStore::new(snapshots, View::default().into(), work)))
+        Ok((dir, log, MachineStore::new(snapshots, View::new(Default::default()).into(), work)))
     }
 }
 
@@ -53,7 +53,11 @@ impl StoreBuilder<TypeConfig, LogStore, Machined, ()> for InMemory {
         let log = LogStore::new(Backend::Memory(MemoryLog::open(&disk)), Cipher::default())
             .expect("a log store");
         let snapshots = Snapshots::new(Files::Memory(disk), Cipher::default());
-        Ok(((), log, MachineStore::new(snapshots, View::default().into(), Work::InPlace)))
+        Ok((
+            (),
+            log,
+            MachineStore::new(snapshots, View::new(Default::default()).into(), Work::InPlace),
+        ))
     }
 }
 

@@ -184,7 +184,7 @@ pub(crate) async fn client(leader: &Node, name: &str) -> LiveIdentity {
 }
 
 #[tokio::test]
-async fn a_retry_returns_the_same_certificate_and_read_only_ones_need_new_nodes() {
+async fn a_retry_returns_the_same_certificate_with_the_role_that_was_asked_for() {
     let node = Node::first().await;
     let key = NodeKey::generate().unwrap();
     let (csr, request_id) = (key.csr_der().unwrap(), "0123456789abcdef");
@@ -198,10 +198,9 @@ async fn a_retry_returns_the_same_certificate_and_read_only_ones_need_new_nodes(
     assert_eq!(peer(ask(request.clone()).await.unwrap()), first);
     let other = ClientCertificateRequest { name: "bob".into(), ..request.clone() };
     refused(ask(other).await, Code::InvalidArgument);
-    // A manager of 0.1.0 would treat a read-only client as one with full access.
     let role = v1::ClientRole::Read.into();
     let reader = ClientCertificateRequest { role, request_id: String::new(), ..request };
-    refused_for(ask(reader).await, Code::FailedPrecondition, "on every node");
+    assert_eq!(peer(ask(reader).await.unwrap()).role, weft_identity::Role::Reader);
 }
 
 #[tokio::test]

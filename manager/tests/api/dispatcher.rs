@@ -29,7 +29,6 @@ use weft_model::{
     assignments::{Item, Key},
     command::{Force, NewNode},
     object::{ClusterSpec, NodeDescription, NodeState},
-    schema,
     spec::{NodeSpec, Role},
 };
 use weft_proto::convert::session::{AssignmentsUpdate, Reports};
@@ -222,20 +221,10 @@ async fn a_manager_demoted_and_promoted_unnoticed_keeps_its_store() {
 async fn hello_that_a_demotion_overtakes_does_not_bind_the_next_store() {
     let fixture = Fixture::new();
     let store = &fixture.store;
-    let upgraded =
-        |id| NodeDescription { engine_version: schema::VERSION.into(), ..description(id) };
-    for id in [MANAGER, WORKER] {
-        store.write(Command::DescribeNode {
-            id,
-            description: upgraded(id),
-            raft_incarnation: None,
-        });
-    }
-    store.write(Command::RaiseLevel { level: schema::LEVEL });
     store.set_roles(&[Role::Manager]);
     let stall = store.disk.lock().await;
     let mut worker = fixture.connect(16);
-    worker.hello_as("boot", upgraded(WORKER)).await;
+    worker.hello_as("boot", description(WORKER)).await;
     tokio::time::sleep(Duration::from_millis(1)).await;
     store.set_roles(&[Role::Worker]);
     drop(stall);

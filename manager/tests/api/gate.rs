@@ -33,7 +33,7 @@ use weft_model::{
 };
 use weft_proto::Message as _;
 use weft_proto::{
-    convert::{details::sent, status::hint_of},
+    convert::{details, status::hint_of},
     v1,
 };
 
@@ -356,7 +356,10 @@ async fn a_worker_names_its_managers() {
         }
         let status = send(&gate, get("/weft.v1.NodeService/List"), 'L', None).await.unwrap_err();
         assert_eq!(status.code(), Code::FailedPrecondition);
-        (format!("{}: {}", sent(&status).reason, status.message()), hint_of(&status).unwrap())
+        (
+            format!("{}: {}", details::info(&status).reason, status.message()),
+            hint_of(&status).unwrap(),
+        )
     };
     let (what, hint) = ask(ClusterFacts::default()).await;
     assert_eq!(what, "NO_CLUSTER: this node is not part of a cluster");
@@ -401,14 +404,14 @@ async fn a_worker_accepts_container_calls_forwarded_by_managers() {
     forwarded(list, "Client").await.unwrap();
     forwarded(list, "Reader").await.unwrap();
     let status = forwarded("/weft.v1.ContainerService/Exec", "Reader").await.unwrap_err();
-    assert_eq!(sent(&status).reason, "NOT_ALLOWED", "{status:?}");
+    assert_eq!(details::info(&status).reason, "NOT_ALLOWED", "{status:?}");
 
     // Revoked certificates are refused even for calls that the worker answers itself.
     let info = "/weft.v1.ClusterService/Info";
     send(&gate, get(info), 'C', Some(client.clone())).await.unwrap();
     let revoked = Peer { serial: REVOKED.into(), ..client };
     let status = send(&gate, get(info), 'C', Some(revoked)).await.unwrap_err();
-    assert_eq!(sent(&status).reason, "CERTIFICATE_REVOKED", "{status:?}");
+    assert_eq!(details::info(&status).reason, "CERTIFICATE_REVOKED", "{status:?}");
 
     let request = get(list).header("weft-node", "n2");
     let status = send(&gate, request, 'L', None).await.unwrap_err();
@@ -471,7 +474,7 @@ async fn a_node_that_starts_waits_for_the_revocations() {
         known.send_modify(|known| known.confirmed = true);
     };
     let (answer, ()) = tokio::join!(call(), session);
-    assert_eq!(sent(&answer.unwrap_err()).reason, "CERTIFICATE_REVOKED");
+    assert_eq!(details::info(&answer.unwrap_err()).reason, "CERTIFICATE_REVOKED");
 
     known.send_modify(|known| known.confirmed = false);
     call().await.expect("without a leader, the node goes by what it knows");
@@ -503,7 +506,7 @@ async fn a_removed_forwarder_does_not_make_a_worker_think_that_it_was_removed() 
     let request = get("/weft.v1.DispatcherService/Session").header("weft-origin", note.to_string());
     let gone = members.certificate(Manager, NodeId::from_bytes([99; 32]));
     let status = send(&gate, request, 'M', Some(gone)).await;
-    assert_eq!(sent(&status.unwrap_err()).reason, "NOT_A_MANAGER");
+    assert_eq!(details::info(&status.unwrap_err()).reason, "NOT_A_MANAGER");
 }
 
 #[tokio::test]

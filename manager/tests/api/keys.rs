@@ -197,11 +197,7 @@ async fn encryption_follows_the_network_option_or_the_cluster_default() {
     assert!(hint.contains("--network-add NEW --network-rm plain"), "{hint}");
 
     let port = UpdateClusterRequest { wireguard_port: Some(4500), ..Default::default() };
-    let (what, hint) = refused(update(port).await, Code::FailedPrecondition);
-    assert!(
-        what.contains("encrypted networks needs Weft 0.4.0") && hint.contains("upgrade"),
-        "{what}; {hint}"
-    );
+    assert_eq!(update(port).await.unwrap().cluster.unwrap().spec.unwrap().wireguard_port, 4500);
     let age = |seconds| {
         wire!(UpdateClusterRequest { key_rotation: duration(Duration::from_secs(seconds)) })
     };

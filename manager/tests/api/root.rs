@@ -6,7 +6,6 @@ use weft_manager::api;
 use weft_model::{
     Command,
     object::{NodeDescription, NodeState},
-    schema::VERSION,
     spec::Role,
 };
 use weft_proto::{
@@ -23,7 +22,6 @@ use crate::{
 async fn report_certificate(node: &Node, manager: &Node) {
     let identity = node.live.current();
     let description = NodeDescription {
-        engine_version: VERSION.to_owned(),
         certificate_root: identity.certificate_root().to_owned(),
         trusted_root: identity.trusted_root().to_owned(),
         ..node.description.clone()
@@ -101,10 +99,7 @@ async fn root_rotation_keeps_streams_open_and_refuses_old_certificates() {
     let hint = refused_for(answer, Code::Unauthenticated, "older than the root certificate");
     assert!(hint.contains("weft cluster join-token"), "{hint}");
     worker.renew(&first).await.unwrap();
-    let about = NodeDescription {
-        engine_version: VERSION.to_owned(),
-        ..describe("newcomer", "127.0.0.1:9".parse().unwrap())
-    };
+    let about = NodeDescription { ..describe("newcomer", "127.0.0.1:9".parse().unwrap()) };
     first.issue(first.join_request(&key, Role::Worker, &about)).await.unwrap();
     let seen = tokio::time::timeout(PATIENCE, async {
         while !format!("{:?}", watch.message().await.unwrap().unwrap()).contains("newcomer") {}

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use tonic::Code;
-use weft_model::{command::Command, object::NodeDescription, schema, spec::Role};
+use weft_model::spec::Role;
 use weft_proto::{
-    convert::{details::sent, session::Reports},
+    convert::{details::info, session::Reports},
     v1::{
         ListTasksRequest, RollbackServiceRequest, ServiceSpec, UpdateServiceRequest,
         service_mode::{Mode, Replicated},
@@ -150,14 +150,14 @@ async fn masked_updates_keep_other_fields_and_lists_filter_by_label() {
     assert_eq!(changed.spec, Some(expected));
     let wrong = UpdateServiceRequest { update_mask: mask("replicas"), ..update };
     let status = client.update(wrong).await.unwrap_err();
-    assert_eq!(sent(&status).reason, "INVALID_FIELD", "{status:?}");
+    assert_eq!(info(&status).reason, "INVALID_FIELD", "{status:?}");
     for (wanted, count) in [(("tier", "front"), 1), (("tier", ""), 1), (("tier", "back"), 0)] {
         let labels = [(wanted.0.to_owned(), wanted.1.to_owned())];
         let request = wire!(ListServicesRequest { labels });
         assert_eq!(client.list(request).await.unwrap().into_inner().services.len(), count);
     }
     let missing = client.get(wire!(GetServiceRequest { service: "api" })).await.unwrap_err();
-    assert_eq!(sent(&missing).reason, "NOT_FOUND");
+    assert_eq!(info(&missing).reason, "NOT_FOUND");
 }
 
 #[tokio::test]
@@ -193,10 +193,6 @@ async fn parallel_writes_share_no_address_and_lose_no_update() {
 #[tokio::test]
 async fn a_service_that_is_created_again_is_not_taken_for_the_former_one() {
     let node = manager().await;
-    let engine_version = schema::VERSION.to_owned();
-    let description = NodeDescription { engine_version, ..node.description.clone() };
-    node.write(Command::DescribeNode { id: node.id, description, raft_incarnation: None }).await;
-    node.write(Command::RaiseLevel { level: schema::LEVEL }).await;
     let former = node.create_service(web(0, "a")).await.unwrap();
     let from_revision = node.manager().view().revision();
     node.services().remove(wire!(RemoveServiceRequest { service: "web" })).await.unwrap();
@@ -227,23 +223,4 @@ async fn a_watch_of_one_service_skips_the_others_on_request() {
         names.sort();
         assert_eq!(names, expected);
     }
-}
-
-#[tokio::test]
-async fn unconfined_service_is_accepted_during_an_upgrade() {
-    let node = manager().await;
-    let old = node.join("old", Role::Worker).await;
-    let description =
-        NodeDescription { engine_version: "0.2.0".to_owned(), ..old.description.clone() };
-    node.write(Command::DescribeNode { id: old.id, description, raft_incarnation: None }).await;
-
-    let with = |profile: &str| {
-        let mut spec = web(0, "a");
-        spec.container.as_mut().unwrap().apparmor_profile = profile.to_owned();
-        spec
-    };
-    let refusal = node.create_service(with("own")).await.unwrap_err();
-    assert!(refusal.message().contains("apparmor profile"), "{refusal}");
-    let made = node.create_service(with("unconfined")).await.unwrap();
-    assert_eq!(made.spec.unwrap().container.unwrap().apparmor_profile, "");
 }

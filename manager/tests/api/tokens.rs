@@ -55,12 +55,6 @@ async fn tokens_are_shown_rotated_created_and_used_up() {
         }
     }
     refused(answers.remove(1), Code::Unauthenticated);
-    for member in manager.view().nodes() {
-        let mut description = member.description.clone();
-        description.engine_version = weft_model::schema::VERSION.into();
-        node.write(Command::DescribeNode { id: member.id, description, raft_incarnation: None })
-            .await;
-    }
     let spare = ask(JoinTokenRequest { uses: 2, ..worker.clone() }).await.unwrap().token;
     let listed = ask(JoinTokenRequest { list: true, ..worker.clone() }).await.unwrap().tokens;
     assert_eq!(Vec::from_iter(listed.iter().map(|it| &it.token)), [&rotated.token, &spare]);

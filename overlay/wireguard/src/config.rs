@@ -20,7 +20,6 @@ pub struct Config {
     pub nodes: BTreeMap<u64, Node>,
     /// Encrypted networks present on this node, by their VXLAN network identifier (24 bits).
     pub networks: BTreeMap<u32, Network>,
-    /// Left out of messages while it is `None`, because engines of 0.2.0 would reject it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paths: Option<Paths>,
 }

@@ -52,7 +52,6 @@ pub fn spec(spec: &ClusterSpec) -> v1::ClusterSpec {
         manual_ingress: _,
         encrypt_ingress: _,
         // `Info` shows its effects.
-        from_0_2: _,
     } = spec.clone();
     v1::ClusterSpec {
         default_address_pools: pools.iter().map(ToString::to_string).collect(),

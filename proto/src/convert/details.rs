@@ -43,7 +43,7 @@ pub fn with_message(status: &Status, message: String) -> Status {
 /// Names the object of a stack that an error concerns, in the message and for [`subject_of`].
 pub fn with_subject(status: &Status, subject: String) -> Status {
     let message = format!("{subject}: {}", status.message());
-    let (mut details, mut info) = (status.get_error_details(), sent(status));
+    let (mut details, mut info) = (status.get_error_details(), info(status));
     info.metadata.insert(SUBJECT.to_owned(), subject);
     details.set_error_info(info.reason, DOMAIN, info.metadata);
     with_details(Status::with_metadata(status.code(), message, status.metadata().clone()), details)
@@ -134,47 +134,10 @@ pub fn subject_of(status: &Status) -> Option<String> {
     info(status).metadata.remove(SUBJECT)
 }
 
-/// Returns the reason and metadata of a status, whichever release has sent it.
-pub(super) fn info(status: &Status) -> ErrorInfo {
-    let mut info = sent(status);
-    add_from_old_message(&mut info, status.code(), status.message());
-    info
-}
-
-/// Returns the reason and metadata as they were sent.
-pub fn sent(status: &Status) -> ErrorInfo {
+/// Returns the reason and metadata of a status.
+pub fn info(status: &Status) -> ErrorInfo {
     let default = || ErrorInfo::new(reason_of_code(status.code()), DOMAIN, HashMap::new());
     status.get_details_error_info().unwrap_or_else(default)
-}
-
-/// Adds what the daemons of 0.1.0 and 0.2.0 say only in their messages. The texts are theirs, so they
-/// stay when a message changes. Only the start of a message counts: later parts quote user input.
-fn add_from_old_message(info: &mut ErrorInfo, code: Code, message: &str) {
-    let mut add = |key: &str, value: &str| {
-        info.metadata.entry(key.to_owned()).or_insert_with(|| value.to_owned());
-    };
-    if let Some((subject, _)) = message.split_once(": ") {
-        add(SUBJECT, subject);
-    }
-    if let Some(name) = message.strip_prefix("No such image: ").filter(|_| code == Code::NotFound) {
-        add("kind", "image");
-        add("name", name);
-    }
-    let reason = if message.starts_with("this node is not a manager") {
-        add(ROLE, MANAGER);
-        Reason::NeedsManager
-    } else if message.starts_with("this node is not part of a cluster") {
-        Reason::NoCluster
-    } else if message.starts_with("this node is already part of a cluster") {
-        Reason::AlreadyAMember
-    } else if message.starts_with("this manager is locked") {
-        Reason::Locked
-    } else {
-        return;
-    };
-    if info.reason == reason_of_code(code) {
-        reason.word().clone_into(&mut info.reason);
-    }
 }
 
 /// Returns the path of the field that a status rejects, if it names one.

@@ -201,6 +201,7 @@ pub(super) fn path(field: &Field) -> String {
         | F::WireguardReason
         | F::RequestId
         | F::UpdateMask
+        | F::SchemaLevel
         | F::PageToken
         | F::WatchedObjects
         | F::Filter

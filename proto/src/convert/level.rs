@@ -7,26 +7,25 @@ use prost_reflect::{
     DynamicMessage, FieldDescriptor, MessageDescriptor, ReflectMessage as _, Value,
 };
 pub use weft_model::schema::LEVEL;
-use weft_model::schema::Level;
+use weft_model::{
+    schema::{Level, PREVIOUS, release},
+    spec::{Field, Invalid},
+};
 
 use super::mask::POOL;
 
-/// The API of each level from 1 on. Clients of level 0 send neither masks nor stacks.
-const RECORDED: [&str; LEVEL as usize - 1] = [
-    include_str!("../schema/0.2.0.txt"),
-    include_str!("../schema/0.3.0.txt"),
-    include_str!("../schema/0.4.0.txt"),
-];
-
-/// The level of each recorded field, by the names of message and field.
+/// The level of each field of the previous release, by the names of message and field. `levels.txt`
+/// lists those that came later than their message, for requests that tell no level.
 static LEVELS: LazyLock<BTreeMap<(&str, &str), Level>> = LazyLock::new(|| {
     let mut levels = BTreeMap::new();
-    for (level, text) in (1..).zip(RECORDED) {
-        for (message, fields) in text.lines().filter_map(|line| line.split_once(' ')) {
-            for (field, _) in fields.split(' ').filter_map(|field| field.split_once('=')) {
-                levels.entry((message, field)).or_insert(level);
-            }
-        }
+    for mut words in include_str!("../schema/previous.txt").lines().map(str::split_whitespace) {
+        let message = words.next().expect("a line begins with a name");
+        levels.extend(words.filter_map(|field| Some(((message, field.split_once('=')?.0), 1))));
+    }
+    for mut words in include_str!("../schema/levels.txt").lines().map(str::split_whitespace) {
+        let level = words.next().and_then(|word| word.parse().ok()).expect("a level");
+        let message = words.next().expect("the name of a message");
+        levels.extend(words.map(|field| ((message, field), level)));
     }
     levels
 });
@@ -45,13 +44,26 @@ fn dynamic(name: &str, message: &impl Message) -> DynamicMessage {
 
 /// Returns the level that a request of the type `name` has `told`, or else the lowest at which it can
 /// have been written. `paths` are those of its mask.
-pub fn of_sender(name: &str, request: &impl Message, told: Level, paths: &[String]) -> Level {
+///
+/// # Errors
+/// The sender is older than the previous release, and would misplace what it does not know.
+pub fn of_sender(
+    name: &str,
+    request: &impl Message,
+    told: Level,
+    paths: &[String],
+) -> Result<Level, Invalid> {
+    if (1..PREVIOUS).contains(&told) {
+        let reason = format!("is that of Weft {}, which is too old", release(told));
+        let hint = format!("use a client of Weft {} or later", release(PREVIOUS));
+        return Err(Invalid::new(Field::SchemaLevel, told, reason).hint(hint));
+    }
     if told > 0 {
-        return told;
+        return Ok(told);
     }
     let request = dynamic(name, request);
     let named = paths.iter().map(|path| of_path(&request.descriptor(), &format!("spec.{path}")));
-    named.max().unwrap_or(1).max(of_value(&Value::Message(request)))
+    Ok(named.max().unwrap_or(1).max(of_value(&Value::Message(request))))
 }
 
 fn of_path(message: &MessageDescriptor, path: &str) -> Level {
@@ -177,9 +189,13 @@ mod tests {
                 spec: Some(spec(&[["a", "/a", driver]])),
                 ..Default::default()
             };
-            of_sender("UpdateServiceRequest", &request, told, &[path.to_owned()])
+            of_sender("UpdateServiceRequest", &request, told, &[path.to_owned()]).ok()
         };
-        assert_eq!([level("", 0, "*"), level("x", 0, "*"), level("", 3, "*")], [1, 2, 3]);
-        assert_eq!([level("", 0, "labels.routes"), level("", 0, "placement.platforms")], [1, 3]);
+        assert_eq!(level("", PREVIOUS - 1, "*"), None);
+        assert_eq!([level("", 0, "*"), level("x", 0, "*"), level("", 4, "*")], [1, 2, 4].map(Some));
+        assert_eq!(
+            [level("", 0, "labels.routes"), level("", 0, "placement.platforms")],
+            [1, 3].map(Some)
+        );
     }
 }

@@ -11,7 +11,8 @@ use crate::v1;
 
 /// Path that stands for all fields.
 const ALL: &str = "*";
-/// Highest field numbers of `ServiceSpec` and `ContainerSpec` in 0.1.0.
+/// Highest numbers of the fields of `ServiceSpec` and `ContainerSpec` that an update without a mask
+/// clears.
 const LAST_SERVICE_FIELD: u32 = 9;
 const LAST_CONTAINER_FIELD: u32 = 24;
 
@@ -59,7 +60,7 @@ pub fn merge<M: Message + Default>(
     merged.transcode_to().map_err(|error| unreadable(&error))
 }
 
-/// Returns the paths of the fields of `spec` that are not set and that clients of 0.1.0 do not know.
+/// Returns the paths of the fields of `spec` that are not set, and that an update without a mask keeps.
 pub fn unset_newer_fields(spec: &v1::ServiceSpec) -> FieldMask {
     let mut paths = unset_fields("ServiceSpec", spec, LAST_SERVICE_FIELD);
     if let Some(container) = &spec.container {

@@ -507,9 +507,9 @@ mod tests {
         };
         let delay = Some(value::duration(Duration::from_secs(5)));
         let only_delay = v1::UpdateConfig { delay, ..Default::default() };
-        let as_0_1_0 = v1::UpdateConfig { order: 1, failure_action: 1, ..only_delay };
+        let with_both = v1::UpdateConfig { order: 1, failure_action: 1, ..only_delay };
         let explicit = v1::UpdateConfig { parallelism: Some(0), ..only_delay };
-        assert_eq!([only_delay, as_0_1_0, explicit].map(&mut read), [1, 0, 0]);
+        assert_eq!([only_delay, with_both, explicit].map(&mut read), [1, 0, 0]);
     }
 
     #[test]

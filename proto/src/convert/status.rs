@@ -233,9 +233,7 @@ mod tests {
     use tonic_types::StatusExt as _;
 
     use super::*;
-    use crate::convert::details::{
-        sent, subject_of, with_default_reason, with_message, with_subject,
-    };
+    use crate::convert::details::{subject_of, with_default_reason, with_message, with_subject};
 
     /// Returns what a client can tell about a status.
     fn known(status: &Status) -> (Option<Reason>, bool, bool) {
@@ -261,39 +259,17 @@ mod tests {
         let about = with_subject(&no_cluster(""), "service web".into());
         let about = with_message(&about, "other: words".into());
         assert_eq!(subject_of(&about).as_deref(), Some("service web"));
-        assert_eq!(sent(&about).reason, "NO_CLUSTER");
+        assert_eq!(info(&about).reason, "NO_CLUSTER");
     }
 
     #[test]
-    fn errors_of_older_daemons_are_known_by_the_start_of_their_message() {
-        let (state, absent) = (Code::FailedPrecondition, Code::NotFound);
-        for (code, message, wanted) in [
-            (state, "this node is not part of a cluster", (Some(Reason::NoCluster), false, false)),
-            (state, "this node is not a manager", (Some(Reason::NeedsManager), true, false)),
-            (
-                state,
-                "this node is already part of a cluster",
-                (Some(Reason::AlreadyAMember), false, false),
-            ),
-            (
-                state,
-                "this manager is locked: run weft cluster unlock",
-                (Some(Reason::Locked), false, false),
-            ),
-            (absent, "No such image: nginx:latest", (Some(Reason::NotFound), false, true)),
-            (absent, "no such container: No such image: x", (Some(Reason::NotFound), false, false)),
-            (state, "cannot mount /this node is not part of a cluster", (None, false, false)),
-        ] {
-            // 0.1.0 sends no details, and 0.2.0 the name of the code.
-            let bare = Status::new(code, message);
-            for status in [bare.clone(), with_default_reason(bare)] {
-                assert_eq!(known(&status), wanted, "{status:?}");
-            }
-        }
+    fn errors_are_not_known_by_their_message() {
+        let state = Code::FailedPrecondition;
+        let bare = with_default_reason(Status::new(state, "this node is not part of a cluster"));
+        assert_eq!(known(&bare), (None, false, false));
         let limited = elsewhere(state, "this node is not a manager, and sees only itself", "m");
         assert_eq!(known(&limited), (Some(Reason::OtherNode), true, false));
-        let about = Status::invalid_argument("service web: invalid --user: empty");
-        assert_eq!(subject_of(&about).as_deref(), Some("service web"));
+        assert_eq!(subject_of(&Status::invalid_argument("service web: invalid --user")), None);
     }
 
     #[test]

@@ -100,7 +100,7 @@ pub(super) fn update_of(
 
 /// Returns how many tasks are replaced at once; 0: all.
 pub fn parallelism(wire: &v1::UpdateConfig) -> u32 {
-    // Release 0.1.0 cannot send a 0, but always sends these two fields.
+    // The API documents this default.
     let all_at_once = wire.order != 0 && wire.failure_action != 0;
     let absent = if all_at_once { 0 } else { UpdateConfig::default().parallelism };
     wire.parallelism.unwrap_or(absent)

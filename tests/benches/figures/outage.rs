@@ -38,9 +38,6 @@ pub fn run(bench: &Bench) {
         }
     }
     let ours = bench.ours("bench-lost", 1, NODES - 1);
-    // Silent nodes are probed only once the cluster has used a feature that release 0.1.0 lacks.
-    let create = ["service", "create", "-d", "--replicas", "0", "--drain-timeout", "1s"];
-    ours.cli(1, &[&create[..], &[&ours.image(), "true"]].concat()).ok();
     let [own_hidden, own_ended, own_replaced] = disconnect_node(&*ours);
     drop(ours);
     let peer = bench.peer("bench-lost-peer", 1, NODES - 1).map(|peer| disconnect_node(&*peer));

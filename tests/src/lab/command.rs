@@ -112,10 +112,10 @@ pub fn weft_binary() -> PathBuf {
     path
 }
 
-/// Returns the path of an earlier release's program, which it builds unless it exists.
-pub fn released_binary(version: &str) -> PathBuf {
+/// Returns the path of the previous release's program, which it builds unless it exists.
+pub fn previous_binary() -> PathBuf {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/release.sh");
-    let made = Output::of(Command::new(script).arg(version), &["release.sh", version]);
+    let made = Output::of(&mut Command::new(script), &["release.sh"]);
     made.ok().lines().last().expect("the script prints a path").into()
 }
 

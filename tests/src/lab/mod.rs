@@ -111,19 +111,12 @@ impl Lab {
 
     /// Creates a cluster of hosts whose daemons are running.
     pub fn found(&self, managers: usize, workers: usize) {
-        self.found_with(managers, workers, |n| {
-            let inspect = ["node", "inspect", "--format", "{{.ManagerStatus.Voter}}"];
-            let voter = self.host(1).weft(&[&inspect[..], &[&self.host(n).name()]].concat()).ok();
-            assert_eq!(voter, "true", "manager {n} has no vote after joining");
-        });
-    }
-
-    /// Like [`Self::found`], with another check of each manager that has joined.
-    pub fn found_with(&self, managers: usize, workers: usize, check: impl Fn(usize)) {
         self.host(1).weft(&["cluster", "init", "--advertise-addr", &self.host(1).ip()]).ok();
         for n in 2..=managers {
             self.join(n, "manager");
-            check(n);
+            let inspect = ["node", "inspect", "--format", "{{.ManagerStatus.Voter}}"];
+            let voter = self.host(1).weft(&[&inspect[..], &[&self.host(n).name()]].concat()).ok();
+            assert_eq!(voter, "true", "manager {n} has no vote after joining");
         }
         for n in managers + 1..=managers + workers {
             self.join(n, "worker");

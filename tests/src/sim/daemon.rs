@@ -13,10 +13,12 @@ use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tempfile::TempDir;
 use tokio::{sync::watch, task::JoinSet};
 use weft_identity::{Cipher, LiveIdentity};
+use weft_manager::store::Migrations;
 use weft_manager::{
     Manager, ManagerConfig, ManagerSlot, ManagerTimings,
     store::{self, Backend, LogLimits},
 };
+use weft_migrations::replicated;
 use weft_model::{
     Cluster, ClusterId, Command, Proposal,
     command::NewNode,
@@ -111,7 +113,7 @@ pub(super) fn description(host: HostId, level: Level) -> NodeDescription {
         hostname: host_name(host),
         address: address(host),
         data_path: address(host).ip(),
-        engine_version: schema::release(level).to_owned(),
+        engine_version: schema::release(level),
         nano_cpus: 4_000_000_000,
         memory: 8 << 30,
         machine: host_name(host),
@@ -334,6 +336,10 @@ async fn open(
         seed,
         timings: ManagerTimings::default(),
         limits: LIMITS,
+        migrations: Migrations {
+            retired_fields: replicated::RETIRED_FIELDS,
+            apply: replicated::apply,
+        },
         cipher: Cipher::default(),
         plugins: None,
     };
@@ -362,14 +368,14 @@ async fn create_cluster(site: &Site, manager: &Manager) -> Result<(), String> {
         last_vni: None,
         root_rotation: None,
         former_roots: Vec::new(),
-        founded: 0,
+        founded: site.first_level,
         former_backups: Default::default(),
     };
-    let (first, own) = (new_node(site.id), address(site.id).to_string());
+    let (first, own) = (new_node(site.id, site.first_level), address(site.id).to_string());
     manager.found(own, cluster, first).await.map_err(|error| format!("{error:?}"))?;
     for host in 2..=HOSTS {
         let secret = if role(host) == Role::Manager { manager_secret } else { worker };
-        let commands = vec![Command::AddNode { node: new_node(host), secret }];
+        let commands = vec![Command::AddNode { node: new_node(host, site.first_level), secret }];
         let proposal = Proposal { request: None, now: manager.view().now(), commands, note: None };
         let (_, outcome) =
             manager.store().propose(proposal).await.map_err(|error| error.to_string())?;
@@ -378,9 +384,9 @@ async fn create_cluster(site: &Site, manager: &Manager) -> Result<(), String> {
     Ok(())
 }
 
-fn new_node(host: HostId) -> NewNode {
+fn new_node(host: HostId, level: Level) -> NewNode {
     let spec = NodeSpec { role: role(host), ..NodeSpec::default() };
-    NewNode { id: node_id(host, 0), spec, description: description(host, 0) }
+    NewNode { id: node_id(host, 0), spec, description: description(host, level) }
 }
 
 /// Traces leadership and Raft members of this manager.

@@ -132,11 +132,6 @@ impl World {
     fn apply(&mut self, command: Command) {
         let proposal =
             Proposal { request: None, now: self.now, commands: vec![command], note: None };
-        if let Ok(Some(raise)) = self.state.raise_for(&proposal) {
-            let raise =
-                Proposal { request: None, now: self.now, commands: vec![raise], note: None };
-            self.state.apply(self.state.revision() + 1, &raise);
-        }
         if let Err(error) = self.state.apply(self.state.revision() + 1, &proposal).into_result() {
             self.violated(format!("{:?} is rejected: {error}", proposal.commands));
         }

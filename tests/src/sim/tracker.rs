@@ -124,8 +124,7 @@ impl AssignmentTracker {
         known.take(changes.clone(), update.results_in);
         let mut inner = self.lock();
         if inner.level < schema::LEVEL
-            && let Some((level, part)) = schema::needs(&changes)
-            && level > inner.level
+            && let Some(part) = schema::new_part(&changes)
         {
             let release = schema::release(inner.level);
             inner.trace.violated(&inner.name, format!("release {release} cannot read {part:?}"));

@@ -21,7 +21,11 @@ use weft_manager::{
     Manager,
     ca::{Authority, Subject},
 };
-use weft_model::{object::NodeState, schema::LEVEL, spec::Role};
+use weft_model::{
+    object::NodeState,
+    schema::{LEVEL, PREVIOUS},
+    spec::Role,
+};
 
 use super::{
     HOSTS, MANAGERS, TICK,
@@ -106,8 +110,8 @@ impl World {
         let audit = Audit::new(trace.clone());
         let links = Links::new(net.clone(), clock.clone());
         let identity = identity();
-        // Half of the hosts have an earlier release in most runs. The drill of an upgrade needs 0.1.0.
-        let oldest = if seed % 4 == 2 { 0 } else { [0, LEVEL, LEVEL - 1][(seed % 3) as usize] };
+        // In half of the runs, the hosts have the previous release until their first restart.
+        let first_level = if seed.is_multiple_of(2) { PREVIOUS } else { LEVEL };
         let hosts = (1..=HOSTS)
             .map(|id| {
                 Host::new(Site {
@@ -124,7 +128,7 @@ impl World {
                     machine: Machine::new(clock.clone(), random.random()),
                     tracker: AssignmentTracker::new(host_name(id), trace.clone()),
                     skew: random.random_range(-SKEW_MAX..=SKEW_MAX),
-                    first_level: if id.is_multiple_of(2) { oldest } else { LEVEL },
+                    first_level,
                     created_cluster: Arc::default(),
                     force_new_cluster: Arc::default(),
                 })

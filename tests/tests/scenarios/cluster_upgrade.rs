@@ -1,11 +1,11 @@
 //! `weft cluster upgrade`, against sshd.
 
+use weft_model::schema::{PREVIOUS, release};
 use weft_tests::{Host, Lab, Laptop, Output, TIMEOUT, eventually};
 
 use crate::{
     cluster_up::{installations, nodes},
     publish::drain::Load,
-    upgrade::program,
 };
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -162,9 +162,9 @@ fn killed_at_each_step_upgrades_all_nodes() {
 }
 
 #[test]
-#[ignore = "soak: builds the old release"]
-fn from_0_2_0_under_load_no_request_fails() {
-    let old = program("0.2.0");
+#[ignore = "soak: builds the previous release"]
+fn from_the_previous_release_under_load_no_request_fails() {
+    let (old, previous) = (weft_tests::previous_binary(), release(PREVIOUS));
     let lab = Lab::new("upgrade-load", 4);
     let laptop = lab.servers();
     laptop
@@ -187,7 +187,7 @@ fn from_0_2_0_under_load_no_request_fails() {
 
     let leader = format!("n{}", lab.leader(1).expect("a leader"));
     let upgraded = laptop.sh("weft cluster upgrade n1 n2 n3 me@n4");
-    upgraded.prints(&[&format!("0.2.0 -> {VERSION}"), &format!("All nodes run {VERSION}.")]);
+    upgraded.prints(&[&format!("{previous} -> {VERSION}"), &format!("All nodes run {VERSION}.")]);
     load.assert_no_failure("the upgrade");
     let order = order(&upgraded);
     assert_eq!([&order[0], &order[3]], ["n4", &leader], "{upgraded}");

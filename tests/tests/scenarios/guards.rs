@@ -6,11 +6,9 @@ mod site;
 
 use std::process::Stdio;
 
-use site::{Caller, File, Setting, Site};
+use site::{File, Setting, Site};
 use weft_model::access::Guard;
-use weft_tests::{TIMEOUT, eventually, weft_binary};
-
-use crate::upgrade::program;
+use weft_tests::{TIMEOUT, eventually};
 
 const OPENS: &str = "opens access";
 const LACKS: &str = "not in force";
@@ -42,11 +40,6 @@ macro_rules! table {
                 super::play(super::Guard::$guard);
             }
 
-            #[test]
-            #[ignore = "soak: builds the old releases"]
-            fn holds_with_older_nodes_and_clients() {
-                super::play_with_older(super::Guard::$guard);
-            }
         })*
     };
 }
@@ -67,52 +60,6 @@ fn play(guard: Guard) {
         site.open();
         event(&site);
     }
-}
-
-fn play_with_older(guard: Guard) {
-    for release in ["0.3.0", "0.4.0"] {
-        println!("{guard:?} against: a node of {release}");
-        let site = Site::mixed(guard, &weft_binary(), &program(release));
-        site.open();
-        let closing = site.set(File::CLOSED, "");
-        match closing.code {
-            0 => site.holds(),
-            _ => drop(closing.refused(1, &["n2 runs 0.3.0"])),
-        }
-
-        println!("{guard:?} against: a client of {release}");
-        let worker = site.lab.host(2);
-        worker.runs(&weft_binary());
-        worker.restart();
-        eventually("the node is upgraded", TIMEOUT, || site.set(File::CLOSED, "").text());
-        for name in ["subject", "renamed"] {
-            site.write(File { name, ..File::OPEN });
-            let deployed = site.run(&program(release), "stack deploy -q --prune -c stack.yml shop");
-            site.holds_unless(&deployed, OPENS);
-            site.close();
-        }
-    }
-}
-
-#[test]
-#[ignore = "soak: builds the old releases"]
-fn a_node_that_cannot_restrict_a_stored_route_does_not_serve_it() {
-    let site = Site::mixed(Guard::Allow, &program("0.4.0"), &program("0.3.0"));
-    site.write(File::CLOSED);
-    site.run(&program("0.4.0"), "stack deploy -q -c stack.yml shop").ok();
-    eventually("n2 is open", TIMEOUT, || {
-        let passed = site.connect(Caller::Stranger);
-        (passed == [false, true]).then_some(()).ok_or(format!("{passed:?}"))
-    });
-
-    let manager = site.lab.host(1);
-    manager.runs(&weft_binary());
-    manager.restart();
-    eventually("only n1 serves, and only the friend", TIMEOUT, || {
-        let passed = [Caller::Friend, Caller::Stranger].map(|caller| site.connect(caller));
-        (passed == [[true, false], [false, false]]).then_some(()).ok_or(format!("{passed:?}"))
-    });
-    assert!(site.admin("top").stdout.contains("does not serve shop.test"));
 }
 
 fn empty_value(site: &Site) {

@@ -23,25 +23,21 @@ use crate::{
 pub struct Traffic<'a> {
     lab: &'a Lab,
     connections: Vec<Connection>,
-    /// Whether the release has routes and devices.
-    has_all: bool,
 }
 
 impl<'a> Traffic<'a> {
-    pub fn start(lab: &'a Lab, has_all: bool) -> Self {
+    pub fn start(lab: &'a Lab) -> Self {
         weft(lab, "network create -d overlay -o encrypted shop").ok();
         let flags = "--network shop --constraint node.hostname==n2";
         lab.serve("echo", &words(&format!("{flags} --replicas 4 -p 8060:80")));
         reaches_port(lab);
         let mut connections = vec![Connection::to(lab.host(3), "10.99.0.1", 8060)];
-        if has_all {
-            lab.service("site", &words(flags), &words("busybox httpd -f -h /etc"));
-            weft(lab, "route create -d --no-tls site.test site:80").ok();
-            connect(lab, 3, "laptop", "--allow echo:80 --gateway n1");
-            reaches(lab, 3, "echo");
-            connections.push(Connection::open(lab.host(3), "echo"));
-        }
-        let mut traffic = Self { lab, connections, has_all };
+        lab.service("site", &words(flags), &words("busybox httpd -f -h /etc"));
+        weft(lab, "route create -d --no-tls site.test site:80").ok();
+        connect(lab, 3, "laptop", "--allow echo:80 --gateway n1");
+        reaches(lab, 3, "echo");
+        connections.push(Connection::open(lab.host(3), "echo"));
+        let mut traffic = Self { lab, connections };
         traffic.works();
         traffic
     }
@@ -49,10 +45,8 @@ impl<'a> Traffic<'a> {
     #[track_caller]
     fn works(&mut self) {
         self.connections.iter_mut().for_each(Connection::works);
-        if self.has_all {
-            let request = "curl -fsS -m 5 --noproxy '*' -H 'Host: site.test' 10.99.0.1/passwd";
-            eventually("the route answers", TIMEOUT, || self.lab.outside(request).has("root"));
-        }
+        let request = "curl -fsS -m 5 --noproxy '*' -H 'Host: site.test' 10.99.0.1/passwd";
+        eventually("the route answers", TIMEOUT, || self.lab.outside(request).has("root"));
     }
 
     /// Restarts both daemons with `start`, and waits until no process runs the program `old`.
@@ -62,10 +56,7 @@ impl<'a> Traffic<'a> {
             Load::start([1, 1, 2, 2].map(|n| (lab.outside_pid(), format!("10.99.0.{n}:8060"))));
         for host in [lab.host(2), lab.host(1)] {
             host.stop();
-            match self.has_all {
-                true => during_a_request(lab, host, || start(host)),
-                false => start(host),
-            }
+            during_a_request(lab, host, || start(host));
             lab.nodes_ready(2);
             leaves_no_process_of(host, old);
             self.works();
@@ -74,10 +65,8 @@ impl<'a> Traffic<'a> {
     }
 
     pub fn remove(self) {
-        if self.has_all {
-            weft(self.lab, "device rm laptop").ok();
-            weft(self.lab, "service rm site").ok();
-        }
+        weft(self.lab, "device rm laptop").ok();
+        weft(self.lab, "service rm site").ok();
         weft(self.lab, "service rm echo").ok();
     }
 }
@@ -138,7 +127,7 @@ fn each_helper_is_confined_and_replaced_after_a_crash_a_stall_and_an_upgrade() {
     lab.hosts().for_each(Host::use_real_timers);
     lab.hosts().take(2).for_each(Host::start);
     lab.found(1, 1);
-    let (mut traffic, n1, n2) = (Traffic::start(&lab, true), lab.host(1), lab.host(2));
+    let (mut traffic, n1, n2) = (Traffic::start(&lab), lab.host(1), lab.host(2));
     let mut routes = 0..;
     for (verb, user, capabilities, files) in [
         ("wire", 65531, "1400", 1),

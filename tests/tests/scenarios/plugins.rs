@@ -200,7 +200,7 @@ fn with_driver(name: &str) -> Lab {
 }
 
 #[test]
-fn driver_changes_neither_a_chosen_mac_address_nor_the_names_on_an_old_network() {
+fn driver_keeps_a_chosen_mac_address_also_without_the_record_of_its_network() {
     let lab = with_driver("plugin-choices");
     let host = lab.host(1);
     prints("", || host.cli("network create -d toy -o prefix=toy -o mac=ee:00:00:00:00:07 blue"));
@@ -208,12 +208,11 @@ fn driver_changes_neither_a_chosen_mac_address_nor_the_names_on_an_old_network()
     let one = lab.run("one", &chosen, &["sleep", "1000"]);
     assert!(one.sh("ip link show toy0").ok().contains("02:00:00:00:00:09"));
 
-    // 0.2.0 keeps no records of networks.
     host.stop();
     std::fs::remove_dir_all(host.state_dir().join("local/plugin-networks")).unwrap();
     host.start();
     host.cli("network rm blue").refused(1, &["one"]);
-    lab.try_run(&["--rm", "--network", "blue"], &["ip", "link", "show", "eth0"])
+    lab.try_run(&["--rm", "--network", "blue"], &["ip", "link", "show", "toy0"])
         .prints(&["ee:00:00:00:00:07"]);
 }
 

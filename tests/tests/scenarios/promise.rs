@@ -1,6 +1,6 @@
-//! A script that worked with a release works with this one.
+//! A script that worked with the previous release works with this one.
 //!
-//! A recording has the steps of `tests/stored/script.txt`, each with the facts of its output. All of
+//! `tests/stored/recorded.txt` has the steps of `tests/stored/script.txt`, each with the facts of its output. All of
 //! them must still hold; further JSON keys and metrics may appear. The facts are the exit code, and:
 //!
 //! | step | facts |
@@ -20,9 +20,9 @@ use std::{
 };
 
 use serde_json::Value;
-use weft_tests::{Host, Lab, Output, TIMEOUT, eventually, weft_binary};
+use weft_tests::{Host, Lab, Output, TIMEOUT, eventually, previous_binary, weft_binary};
 
-use crate::{helpers::Traffic, upgrade::program};
+use crate::helpers::Traffic;
 
 const FUNCTIONS: &str = r#"
 on2() { weft -H "$N2" "$@"; }
@@ -34,17 +34,17 @@ fn stored(file: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("stored").join(file)
 }
 
-fn start(host: &Host, program: &Path, more: &[&str]) {
+fn start(host: &Host, program: &Path) {
     let socket = format!("--docker-socket={}/docker.sock", host.run_dir().display());
     host.runs(program);
-    host.start_with(&[&[socket.as_str(), "--metrics-addr=127.0.0.1:9323"], more].concat());
+    host.start_with(&[&socket, "--metrics-addr=127.0.0.1:9323"]);
     host.wait_until_ready();
 }
 
 /// The third host is for a device.
-fn cluster(program: &Path, flags: &[&str]) -> Lab {
+fn cluster(program: &Path) -> Lab {
     let lab = Lab::new("promise", 3);
-    lab.hosts().take(2).for_each(|host| start(host, program, flags));
+    lab.hosts().take(2).for_each(|host| start(host, program));
     lab.found(1, 1);
     lab
 }
@@ -113,8 +113,8 @@ fn keys(path: &str, value: &Value, facts: &mut BTreeSet<String>) {
     facts.insert(format!("{path}:{kind}"));
 }
 
-fn replay(lab: &Lab, release: &str, client: &Path) {
-    let recording = fs::read_to_string(stored(&format!("{release}/recorded.txt"))).unwrap();
+fn replay(lab: &Lab, client: &Path) {
+    let recording = fs::read_to_string(stored("recorded.txt")).unwrap();
     let play = player(lab, client);
     for block in recording.split("\n\n") {
         let (step, recorded) = block.split_once('\n').unwrap();
@@ -126,7 +126,11 @@ fn replay(lab: &Lab, release: &str, client: &Path) {
                 None => facts.contains(fact),
             };
             let lost = Vec::from_iter(recorded.lines().filter(|fact| !holds(fact)));
-            if lost.is_empty() { Ok(()) } else { Err(format!("{release} gave {lost:?}: {output}")) }
+            if lost.is_empty() {
+                Ok(())
+            } else {
+                Err(format!("the previous release gave {lost:?}: {output}"))
+            }
         };
         match step.starts_with("run ") {
             true => check().unwrap_or_else(|error| panic!("{error}")),
@@ -136,86 +140,30 @@ fn replay(lab: &Lab, release: &str, client: &Path) {
 }
 
 #[test]
-fn script_of_0_2_0_works_with_its_setting() {
-    let lab = cluster(&weft_binary(), &["--compatibility=0.2"]);
-    let manual =
-        fs::read_to_string(stored("../../docs/guides/upgrading.md")).unwrap().replace('`', "");
-    let doctor = lab.host(1).cli("doctor");
-    for former in weft_model::compatibility::Former::ALL {
-        assert!(manual.contains(former.text()), "the manual lacks: {}", former.text());
-        assert!(doctor.stdout.contains(former.text()), "{doctor}");
-    }
-    replay(&lab, "0.2.0", &weft_binary());
+fn script_of_the_previous_release_works() {
+    replay(&cluster(&weft_binary()), &weft_binary());
 }
 
 #[test]
-fn script_of_0_3_0_works() {
-    replay(&cluster(&weft_binary(), &[]), "0.3.0", &weft_binary());
-}
-
-#[test]
-fn script_of_0_4_0_works() {
-    replay(&cluster(&weft_binary(), &[]), "0.4.0", &weft_binary());
-}
-
-#[test]
-fn script_of_0_5_0_works() {
-    replay(&cluster(&weft_binary(), &[]), "0.5.0", &weft_binary());
-}
-
-#[test]
-#[ignore = "soak: builds the old release"]
-fn client_of_0_2_0_works_after_an_upgrade_under_load() {
-    let lab = upgraded("0.2.0");
-    let (old, new) = (program("0.2.0"), weft_binary());
-    let file = format!(
-        "{{services: {{a: {{image: '{}', command: 'true', deploy: {{replicas: 0}}, \
-         x-weft-routes: [{{name: b.test, port: 80, tls: false}}]}}}}}}",
-        lab.image()
-    );
-    for client in [&new, &old] {
-        lab.host(1)
-            .sh(&format!("echo \"{file}\" | {} stack deploy -d -c - s", client.display()))
-            .ok();
-        lab.host(1).cli("route ls -q").prints(&["b.test"]);
-    }
-}
-
-#[test]
-#[ignore = "soak: builds the old release"]
-fn client_of_0_3_0_works_after_an_upgrade_under_load() {
-    upgraded("0.3.0");
-}
-
-#[test]
-#[ignore = "soak: builds the old release"]
-fn client_of_0_4_0_works_after_an_upgrade_under_load() {
-    upgraded("0.4.0");
-}
-
-fn upgraded(release: &str) -> Lab {
-    let old = program(release);
-    let lab = cluster(&old, &[]);
-    let mut traffic = Traffic::start(&lab, release != "0.2.0");
-    traffic.upgrade(&old, |host| start(host, &weft_binary(), &[]));
+#[ignore = "soak: builds the previous release"]
+fn client_of_the_previous_release_works_after_an_upgrade_under_load() {
+    let old = previous_binary();
+    let lab = cluster(&old);
+    let mut traffic = Traffic::start(&lab);
+    traffic.upgrade(&old, |host| start(host, &weft_binary()));
     traffic.remove();
-    replay(&lab, release, &old);
-    lab
+    replay(&lab, &old);
 }
 
 #[test]
-#[ignore = "manual: records the release in WEFT_RELEASE"]
+#[ignore = "manual: records the previous release"]
 fn record() {
-    let release = std::env::var("WEFT_RELEASE").expect("WEFT_RELEASE names a release");
-    let program = program(&release);
-    let lab = cluster(&program, &[]);
-    let (play, mut applies, mut blocks) = (player(&lab, &program), true, Vec::new());
+    let program = previous_binary();
+    let lab = cluster(&program);
+    let (play, mut blocks) = (player(&lab, &program), Vec::new());
     for step in fs::read_to_string(stored("script.txt")).unwrap().lines() {
         match step.split_once(' ') {
             None | Some(("#", _)) => {}
-            Some(("only", named)) => applies = release == named,
-            Some(("since", named)) => applies = release.as_str() >= named,
-            Some(_) if !applies => {}
             Some((kind, _)) => {
                 if kind == "wait" {
                     eventually(step, TIMEOUT, || play(step).1.text());
@@ -228,5 +176,5 @@ fn record() {
             }
         }
     }
-    fs::write(stored(&format!("{release}/recorded.txt")), blocks.join("\n")).unwrap();
+    fs::write(stored("recorded.txt"), blocks.join("\n")).unwrap();
 }

@@ -69,7 +69,8 @@ fn guide_with_etcd_passes_with_the_package_from_a_wheel() {
     };
     validate("lab", "lab.yml").ok();
     validate("stack", "etcd.yml").ok();
-    validate("stack", concat!(env!("CARGO_MANIFEST_DIR"), "/../clients/stackfile/src/full.yml")).ok();
+    validate("stack", concat!(env!("CARGO_MANIFEST_DIR"), "/../clients/stackfile/src/full.yml"))
+        .ok();
     assert!(validate("stack", "lab.yml").stderr.contains("'nodes', 'stacks' do not match"));
     user.pytest(test);
 }

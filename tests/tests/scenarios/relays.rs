@@ -11,13 +11,12 @@ use std::{
     time::Duration,
 };
 
-use weft_tests::{Container, Host, Lab, Nat, TIMEOUT, eventually, inside, weft_binary};
+use weft_tests::{Container, Host, Lab, Nat, TIMEOUT, eventually, inside};
 
 use crate::{
     encrypted_traffic::capture::Capture,
     public_addresses::join,
     publish::{weft, words},
-    upgrade::program,
 };
 
 /// Content of the datagrams of a [`Flow`].
@@ -245,31 +244,4 @@ fn all_45_pairs_of_nine_kinds_of_nat_connect_and_31_go_direct() {
         }
     }
     assert_eq!(direct, 31);
-}
-
-#[test]
-#[ignore = "soak: builds the old release"]
-fn homes_of_0_2_0_keep_their_flows_and_get_a_path_when_the_last_node_is_upgraded() {
-    let (lab, old) = (Lab::new("relay-upgrade", 3), program("0.2.0"));
-    let sites = [2, 3].map(|n| lab.site_of(n, Nat::Home));
-    sites.iter().zip(2..).for_each(|(site, n)| drop(site.add(n)));
-    for host in lab.hosts() {
-        host.runs(&old);
-        host.start();
-    }
-    lab.found(1, 0);
-    (2..=3).for_each(|n| drop(join(&lab, n, "worker", "10.99.0.1:2377").ok()));
-    serve_everywhere(&lab);
-    let flows = [(2, 1), (1, 3)].map(|(from, to)| Flow::start(&lab, from, to));
-    for host in lab.hosts() {
-        assert!(!lab.hosts().any(has_relay_port), "{} runs 0.2.0", host.name());
-        host.stop();
-        host.runs(&weft_binary());
-        host.start();
-        lab.nodes_ready(3);
-        flows.iter().for_each(|flow| flow.moves("after an upgrade"));
-    }
-    has_path(&lab, 2, 3, &["direct, punched"]);
-    on(&lab, 2).pings("on3");
-    flows.iter().for_each(|flow| flow.moves("through the new engines"));
 }

@@ -49,6 +49,11 @@ fn state_and_backups_of_0_4_0_are_shown_as_before() {
     open("0.4.0", 5);
 }
 
+#[test]
+fn state_and_backups_of_0_5_0_are_shown_as_before() {
+    open("0.5.0", 5);
+}
+
 /// Compares all recorded output of a release, and `restored` files after restoring its backup.
 fn open(release: &str, restored: usize) {
     let home = Path::new(env!("CARGO_MANIFEST_DIR")).join("stored");
@@ -62,14 +67,10 @@ fn open(release: &str, restored: usize) {
     lab.host(1).run(&argv).ok();
 
     let (shown, backup) = (lab.dir().join("shown"), lab.dir().join("restored"));
-    let (mut lost, mut changing) = (Vec::new(), CHANGING.to_vec());
-    if release == "0.2.0" {
-        // The leader records in the cluster that it comes from this release.
-        changing.extend(["cluster.json/*/Version/Index", "cluster.json/*/UpdatedAt"]);
-    }
+    let mut lost = Vec::new();
     for file in files(&recorded) {
         let (old, new) = (read(&recorded, &file), read(&shown, &file));
-        compare(&file, &old, &new, &changing, &mut lost);
+        compare(&file, &old, &new, CHANGING, &mut lost);
     }
     assert!(lost.is_empty(), "the state of {release} has changed:\n{}", lost.join("\n"));
 
@@ -92,7 +93,7 @@ fn read(dir: &Path, file: &str) -> Value {
     let text = fs::read_to_string(dir.join(file)).unwrap();
     let mut value = match file {
         "audit.txt" | "bindings.txt" | "data.txt" | "flows.txt" | "history.txt"
-        | "kept-logs.txt" | "logs.txt" => return text.into(),
+        | "kept-logs.txt" | "logs.txt" | "marks.txt" => return text.into(),
         "names.txt" => {
             // The answers for IPv4 and IPv6 arrive in any order.
             let mut lines: Vec<&str> = text.lines().collect();

@@ -5,7 +5,7 @@
 //! [`world`], with [`typing`], [`maintenance`], [`faults`] and edits of a [`stack`] file. The judges
 //! are [`records`], [`intent`], [`visitor`], [`guards`], [`keys`], [`unlocking`], [`releases`] and
 //! [`alerts`]; [`settle`] asks them, with the help of [`repair`]. [`shrink`] shortens a script that fails.
-//! [`coverage`] and [`survey`] test the operator itself.
+//! [`coverage`] tests the operator itself.
 //! [`paths`] cuts links among five hosts instead.
 
 mod alerts;
@@ -26,7 +26,6 @@ mod repertoire;
 mod settle;
 mod shrink;
 mod stack;
-mod survey;
 mod typing;
 mod unlocking;
 mod visitor;
@@ -35,7 +34,6 @@ mod world;
 use std::{
     collections::BTreeSet,
     fmt,
-    path::PathBuf,
     sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
@@ -95,9 +93,6 @@ impl fmt::Display for Failure {
 /// The settings and results that the scripts of one test share.
 #[derive(Clone, Default)]
 struct Run {
-    /// The program of the hosts, if it is not the one under test.
-    program: Option<PathBuf>,
-    survey: Option<survey::Survey>,
     /// The names of the commands that have succeeded.
     succeeded: Arc<Mutex<BTreeSet<String>>>,
 }

@@ -61,8 +61,8 @@ pub struct DaemonArgs {
     /// Use of the disk above which unused images are removed; 100: never [default: 85]
     #[arg(long, value_name = "PERCENT")]
     pub image_gc_threshold: Option<u8>,
-    /// Behave as this version where later ones differ [default: 0.2 or 0.4 after an upgrade, else 0.5]
-    #[arg(long, value_name = "VERSION")]
+    /// Accepted, but has no effect
+    #[arg(long, hide = true)]
     pub compatibility: Option<String>,
     /// Registries to use without a trusted certificate, or without TLS
     #[arg(long, value_name = "HOST[:PORT]|CIDR")]

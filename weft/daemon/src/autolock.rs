@@ -94,7 +94,7 @@ fn next(node: &Node, joined: &Joined) -> Option<DataKeys> {
         (Some(manager), _) => {
             let state = manager.view();
             let cluster = state.cluster()?;
-            // A store of 0.1.0 is unencrypted, and must not stay so with secrets in it.
+            // A store without data keys must not stay unencrypted with secrets in it.
             if !keys.encrypts() && state.has_secrets() {
                 return Some(keys.rotated(cluster.spec.autolock, cluster.meta.version));
             }

@@ -13,7 +13,7 @@ use tokio::{
     sync::{mpsc, watch},
     task::{AbortHandle, JoinSet},
 };
-use tonic::{Code, Status};
+use tonic::Status;
 use weft_identity::{Opening, channel};
 use weft_model::{Backoff, object::closed_recheck, spec::Role};
 use weft_proto::{
@@ -137,11 +137,7 @@ async fn keep_line(
                 tracing::debug!(%manager, error = status.message(), "no line to the manager");
                 // The receiver outlives this task.
                 let _ = verdicts.send((manager, None)).await;
-                // Managers before 0.3.0 have no lines.
-                match status.code() {
-                    Code::Unimplemented => recheck(&node),
-                    _ => backoff.next_delay(),
-                }
+                backoff.next_delay()
             }
         };
         tokio::time::sleep(pause.mul_f64(rand::random_range(0.5..1.0))).await;

@@ -323,7 +323,6 @@ async fn info(node: &Node) -> Result<InfoResponse, Status> {
         wireguard: format!("{} ({})", wireguard.engine.word(), wireguard.reason),
         locked: node.is_locked(),
         cluster_id: node.cluster_id().map(|id| id.to_string()).unwrap_or_default(),
-        held_back: node.held_back().into_iter().map(Into::into).collect(),
         volume_plugins: node.worker().plugins().names(weft_worker::plugins::Kind::Volume),
         network_plugins: node.worker().plugins().names(weft_worker::plugins::Kind::Network),
         ..InfoResponse::default()

@@ -23,7 +23,7 @@ pub struct DataKeys {
 }
 
 impl Default for DataKeys {
-    /// Keys of a worker, or of a manager whose files were written by release 0.1.0.
+    /// Keys of a worker, or of a manager whose files are not encrypted.
     fn default() -> Self {
         Self { keys: vec![None], version: 0, unlock: None }
     }
@@ -158,7 +158,7 @@ mod tests {
         let settled = next.without_former().unwrap();
         assert_eq!((settled.keys.len(), settled.without_former()), (1, None));
         assert_eq!(settled.for_cluster(&cluster), None);
-        // A 0.1.0 store stays unencrypted until autolock is enabled.
+        // A store without data keys stays unencrypted until autolock is enabled.
         let old = DataKeys::default();
         assert_eq!(old.for_cluster(&cluster).unwrap().keys[1], None);
         cluster.spec.autolock = None;

@@ -50,7 +50,6 @@ pub fn facts(node: Weak<Node>) -> BoxFuture<'static, Result<Facts, Status>> {
         let query = query(&node);
         let host = weft_proto::task::spawn_blocking(move || gather::host(&query));
         let mut daemon = gather::daemon(node.worker());
-        daemon.held_back = node.held_back();
         problems::add(&node, &mut daemon);
         daemon.forks = services::forks(&node);
         daemon.pending.extend(node.waiting().list());
@@ -170,7 +169,7 @@ async fn probe_ports(node: &Node, joined: &Joined, plan: Option<Plan>) -> Vec<Po
     plan.run(answered).await
 }
 
-/// Returns `None` without a session, and with managers of 0.1.0, which do not support probes.
+/// Returns `None` without a session.
 async fn probe_by_session(
     node: &Node,
     joined: &Joined,

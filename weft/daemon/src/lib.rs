@@ -36,7 +36,6 @@ mod membership;
 mod metrics;
 mod moved;
 mod node;
-mod origin;
 mod pages;
 mod public;
 mod recovery;
@@ -70,8 +69,12 @@ use listen::PendingAddresses;
 use node::Node;
 use pages::Server;
 use weft_client::Client;
+use weft_migrations::files;
 use weft_worker::{
-    diagnostics::doctor::platform::Platform, local::Pending, runtime::remount_sockets,
+    agent::{cache::Cache, run_key::RunKey},
+    diagnostics::doctor::platform::Platform,
+    local::Pending,
+    runtime::remount_sockets,
     worker::StartError,
 };
 
@@ -122,14 +125,13 @@ pub fn run(args: DaemonArgs) -> futures::future::LocalBoxFuture<'static, Result<
 async fn run_until_stopped(args: DaemonArgs) -> Result<(), Failure> {
     // Use a fixed umask instead of the inherited one: the files of the daemon need their modes.
     umask(Mode::from_bits_truncate(0o022));
-    let settings = Settings::new(args.clone()).map_err(Failure::of_settings)?;
+    let mut settings = Settings::new(args.clone()).map_err(Failure::of_settings)?;
     let hangup = signal(SignalKind::hangup()).context("cannot wait for SIGHUP")?;
     settings.start_log().map_err(Failure::Settings)?;
     Platform::read().log();
     foreign::record(&settings.state_dir, &reset::IN_STATE_DIR)?;
     let lock = lock::take(&settings.state_dir).await?;
-    let origin = origin::Origin::find(&settings.state_dir, &settings.run_dir);
-    weft_proto::compatibility::set_host(settings.asks_for_0_2().unwrap_or(origin.host));
+    migrate(&mut settings).map_err(Failure::of_settings)?;
     let metrics = Server::bind("metrics", "--metrics-addr", settings.metrics).await?;
     let web = Server::bind("the web page", "--web-addr", settings.web).await?;
     let docker = docker_api::Sockets::bind(&settings).map_err(Failure::of_settings)?;
@@ -201,6 +203,18 @@ async fn run_until_stopped(args: DaemonArgs) -> Result<(), Failure> {
             Ok(restart(&node)?)
         }
     }
+}
+
+/// Must be called before anything else reads the state directory.
+fn migrate(settings: &mut Settings) -> anyhow::Result<()> {
+    let Settings { state_dir, run_dir, compatibility, .. } = &*settings;
+    let assignments = &|| {
+        let cipher = RunKey::open(run_dir, false).unwrap_or_default().cipher();
+        Cache::new(state_dir, cipher).load()
+    };
+    let compatibility = compatibility.as_deref();
+    files::migrate(&files::Host { state_dir, compatibility, assignments })?;
+    settings.add_stored_defaults()
 }
 
 enum Ended {

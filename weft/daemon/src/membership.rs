@@ -129,7 +129,7 @@ pub struct AddressSource {
     pub link: String,
     /// Whether the user specified the address or the interface.
     pub by_user: bool,
-    /// The address itself, to which the node returns. Releases before 0.4.0 did not save it.
+    /// The address itself, to which the node returns.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub original: Option<IpAddr>,
     /// Addresses that the interface had beside the one that the user specified.
@@ -220,7 +220,7 @@ impl MembershipStore {
                 Ok(Some(content))
             }
             (Ok(None), Ok(None)) => Ok(None),
-            // Releases before 0.2.0 leave a cluster without removing the copy.
+            // A copy without a certificate is no membership.
             (Ok(None), Ok(Some(_))) if !self.identity().exists() => Ok(None),
             (damaged, Ok(Some(content))) => {
                 let reason =

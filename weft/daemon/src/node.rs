@@ -29,10 +29,7 @@ use weft_model::{
     ClusterId, Time,
     object::{NodeAddresses, NodeDescription, NodePlugin},
 };
-use weft_proto::{
-    compatibility::{Former, host_keeps},
-    v1::LeaveClusterRequest,
-};
+use weft_proto::v1::LeaveClusterRequest;
 use weft_worker::{Worker, diagnostics::doctor::gather::is_full, host::facts};
 
 use super::{
@@ -143,6 +140,10 @@ impl Node {
             identity.clone(),
         );
         config.timings = timings::of_manager();
+        config.migrations = weft_manager::store::Migrations {
+            retired_fields: weft_migrations::replicated::RETIRED_FIELDS,
+            apply: weft_migrations::replicated::apply,
+        };
         config.cipher = self.membership.cipher();
         config.audit = Some(Arc::clone(&self.audit));
         config.plugins = Some(self.worker.drivers());
@@ -240,23 +241,7 @@ impl Node {
             stopped: false,
             was_open: closure.was_open,
             broken_paths: self.worker.dataplane_status().borrow().steering.reports.clone(),
-            asks_for_0_2: self.settings.asks_for_0_2(),
-            compatibility: self.settings.compatibility,
-            from_0_2: (crate::origin::Origin::read(&self.settings.state_dir)
-                .and_then(|it| it.cluster))
-            .zip(identity)
-            .is_some_and(|(cluster, identity)| {
-                cluster.to_string() == identity.subject().cluster_id
-            }),
         })
-    }
-
-    /// Returns the behaviour of 0.2.0 that this host keeps, and on a manager that of the cluster.
-    pub fn held_back(&self) -> Vec<&'static str> {
-        let state = self.manager().map(|manager| manager.view());
-        let is_kept =
-            |it: &&Former| host_keeps(**it) || state.iter().any(|state| state.keeps(**it));
-        Former::ALL.iter().filter(is_kept).map(|it| it.text()).collect()
     }
 
     fn plugins(&self) -> std::collections::BTreeSet<NodePlugin> {

@@ -16,7 +16,7 @@ use weft_manager::{
     clock::model_time,
     manager::Manager,
 };
-use weft_model::{NodeId, State, object::PUBLIC_ADDRESSES, schema::release, spec::Role};
+use weft_model::{NodeId, State, spec::Role};
 use weft_proto::{
     convert::status::{hinted, is_not_member, locked},
     v1::{
@@ -166,11 +166,11 @@ pub(super) async fn restore(
     let _changing = node.changing.lock().await;
     check_free(node)?;
     let unlock = seal::key_of_text(&request.unlock_key);
-    let Backup { node: id, state, .. } = Backup::from_bytes(&request.data, unlock.as_ref())
-        .map_err(|error| {
+    let Backup { node: id, state, .. } = Backup::from_bytes(&request.data, unlock.as_ref(), weft_migrations::replicated::RETIRED_FIELDS).map_err(|error| {
             let hint = match error {
                 BackupError::Unreadable(_) => "give a file that `weft cluster backup` wrote",
-                BackupError::Locked | BackupError::Key(_) => {
+                BackupError::Newer { .. } => "restore it with that release, or a later one",
+BackupError::Locked | BackupError::Key(_) => {
                     "give the unlock key that the cluster had when the backup was made, or the key in FILE.key"
                 }
             };
@@ -185,15 +185,6 @@ pub(super) async fn restore(
         manager_identity(&authority, id, cluster.spec.certificate_expiry, SystemTime::now())?;
     refuse_if_alive(&state, id, &LiveIdentity::new(identity.clone())).await?;
     let Prepared { own, listener } = prepare(node, asked!(request), None)?;
-    if !own.public.is_none() && !state.supports(PUBLIC_ADDRESSES) {
-        return Err(invalid(
-            format!(
-                "a public address needs Weft {} on every node of the backup",
-                release(PUBLIC_ADDRESSES)
-            ),
-            "restore with an address of this machine, and upgrade or remove the other nodes",
-        ));
-    }
     let member = own.member(id, cluster.id, number, Role::Manager);
     keep_keys(node, DataKeys::new(cluster.spec.autolock, cluster.meta.version))?;
     let mut warnings = regained_access(&state);
@@ -204,13 +195,6 @@ pub(super) async fn restore(
             "this host takes the place of node {}; never start the daemon of that node again",
             replaced.hostname
         ));
-    }
-    if writer.is_some_and(|it| it.from_0_2 || weft_model::schema::level_of(&it.engine_version) < 2)
-    {
-        let state_dir = &node.settings().state_dir;
-        let mut origin = crate::origin::Origin::read(state_dir).unwrap_or_default();
-        origin.cluster = Some(cluster.id);
-        origin.save(state_dir);
     }
     create_manager(node, member, identity, listener, async |config| {
         Manager::restore(config, state).await

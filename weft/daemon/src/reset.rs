@@ -33,7 +33,7 @@ const SYSTEMD: &str = "/run/systemd/system";
 const END_WITHIN: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(20);
 /// Files of the daemon in directories that may contain other files.
-pub(crate) const IN_STATE_DIR: [&str; 35] = [
+pub(crate) const IN_STATE_DIR: [&str; 37] = [
     "assignments",
     "assignments.changes",
     "assignments.changes.new",
@@ -62,7 +62,9 @@ pub(crate) const IN_STATE_DIR: [&str; 35] = [
     "member.json",
     "member.json.new",
     "member.new",
-    crate::origin::FILE,
+    weft_migrations::files::DEFAULTS,
+    weft_migrations::files::FORMAT,
+    weft_migrations::files::LEFT_BEHIND,
     plugins::DIRECTORY,
     "raft",
     "shared-layers",

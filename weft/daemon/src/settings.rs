@@ -18,11 +18,7 @@ use file::{File, load, parse, place, read};
 use network::{network, parsed};
 use tracing_subscriber::EnvFilter;
 use weft_docker_types::values;
-use weft_model::{
-    WireguardBackend,
-    schema::{self, Level},
-};
-use weft_proto::compatibility::{Former, host_keeps};
+use weft_model::WireguardBackend;
 use weft_worker::{
     images,
     local::AddressPool,
@@ -70,8 +66,8 @@ pub struct Settings {
     pub registries: images::Settings,
     /// Use of the disk, in percent, above which unused images are removed.
     pub image_gc_threshold: u8,
-    /// Level of the release in `compatibility`, if it is given.
-    pub compatibility: Option<Level>,
+    /// Only the migration of a state directory reads it.
+    pub compatibility: Option<String>,
     log_level: String,
     log_json: bool,
 }
@@ -133,12 +129,7 @@ impl Settings {
             }
             .checked()?,
             image_gc_threshold: gc_threshold(args.image_gc_threshold.or(file.image_gc_threshold))?,
-            compatibility: args
-                .compatibility
-                .or(file.compatibility)
-                .as_deref()
-                .map(compatibility_level)
-                .transpose()?,
+            compatibility: args.compatibility.or(file.compatibility),
             log_level: args.log_level.or(file.log_level).unwrap_or_else(|| "info".to_owned()),
             log_json: match (args.log_format, file.log_format.as_deref()) {
                 (Some(LogFormat::Json), _) | (None, Some("json")) => true,
@@ -163,9 +154,7 @@ impl Settings {
     }
 
     fn filter(&self) -> anyhow::Result<EnvFilter> {
-        // Filters written for 0.1.0 name this crate `weft::daemon`.
-        let level = self.log_level.replace("weft::daemon", "weft_daemon");
-        EnvFilter::try_new(log_filter(&level))
+        EnvFilter::try_new(log_filter(&self.log_level))
             .with_context(|| format!("log level {:?}", self.log_level))
     }
 
@@ -181,8 +170,8 @@ impl Settings {
             icc: network.icc.unwrap_or(plain.icc),
             ip: network.ip,
             ip_forward: network.ip_forward.unwrap_or(plain.ip_forward),
-            forward_all: network.ip_forward_no_drop.unwrap_or(host_keeps(Former::Forwarding)),
-            overlay_routes: network.overlay_routes.unwrap_or(host_keeps(Former::OverlayRoutes)),
+            forward_all: network.ip_forward_no_drop.unwrap_or(plain.forward_all),
+            overlay_routes: network.overlay_routes.unwrap_or(plain.overlay_routes),
             nftables: network.nftables.unwrap_or(plain.nftables),
             flows: network.flows.unwrap_or(plain.flows),
             preload_vips: network.preload_vips.unwrap_or(plain.preload_vips),
@@ -216,17 +205,15 @@ impl Settings {
         started.map_err(|error| anyhow::anyhow!("cannot start the log: {error}"))
     }
 
-    pub fn asks_for_0_2(&self) -> Option<bool> {
-        self.compatibility.map(|level| level == 1)
+    /// Takes what neither a flag nor the file sets from the defaults in the state directory.
+    pub fn add_stored_defaults(&mut self) -> anyhow::Result<()> {
+        let path = self.state_dir.join(weft_migrations::files::DEFAULTS);
+        if path.exists() {
+            self.network = network(&self.network, &read(Some(&path))?)?;
+            tracing::info!(file = %path.display(), "using the defaults that a migration has set");
+        }
+        Ok(())
     }
-}
-
-fn compatibility_level(release: &str) -> anyhow::Result<Level> {
-    let whole = format!("{}.0", release.strip_suffix(".0").unwrap_or(release));
-    let level = (1..=schema::LEVEL).find(|level| schema::release(*level) == whole);
-    level.ok_or_else(|| {
-        anyhow::anyhow!("compatibility {release:?}: must be \"0.2\", \"0.3\", \"0.4\" or \"0.5\"")
-    })
 }
 
 fn gc_threshold(given: Option<u8>) -> anyhow::Result<u8> {
@@ -256,28 +243,12 @@ pub fn directories(args: &DaemonArgs) -> anyhow::Result<(PathBuf, PathBuf)> {
     Ok((state_dir.unwrap_or_else(|| STATE_DIR.into()), run_dir.unwrap_or_else(|| RUN_DIR.into())))
 }
 
-/// Targets of the log in earlier releases, and their present names.
-const MOVED_TARGETS: [(&str, &str); 7] = [
-    ("weft_engine", "weft_docker_api"),
-    ("weft_proto", "weft_identity"),
-    ("weft_proto::tls", "weft_identity"),
-    ("weft_manager::raft", "weft_manager_store"),
-    ("weft_worker::container", "weft_worker_runtime"),
-    ("weft_worker::session", "weft_worker::agent::session"),
-    ("weft_worker::reconciler", "weft_worker::network::reconciler"),
-];
-
 /// A plain level applies to Weft only; libraries log errors. Targets match by prefix.
 fn log_filter(level: &str) -> String {
-    if level.bytes().all(|byte| byte.is_ascii_alphabetic()) {
-        return format!("error,weft={level}");
+    match level.bytes().all(|byte| byte.is_ascii_alphabetic()) {
+        true => format!("error,weft={level}"),
+        false => level.to_owned(),
     }
-    let moved = level.split(',').filter_map(|directive| {
-        let (target, level) = directive.split_once('=')?;
-        let (_, present) = MOVED_TARGETS.iter().find(|(old, _)| *old == target)?;
-        Some(format!("{present}={level},"))
-    });
-    moved.chain([level.to_owned()]).collect()
 }
 
 /// Returns the WireGuard settings from the flag or the file, and the number of lanes from the
@@ -359,10 +330,9 @@ mod tests {
     const EXAMPLE: &str = include_str!("../../../deploy/weft.toml");
 
     #[test]
-    fn log_filters_of_earlier_releases_select_the_moved_code() {
+    fn plain_log_level_applies_only_to_weft() {
         assert_eq!(log_filter("debug"), "error,weft=debug");
-        let old = "info,weft_manager::raft=debug";
-        assert_eq!(log_filter(old), format!("weft_manager_store=debug,{old}"));
+        assert_eq!(log_filter("info,weft_manager=debug"), "info,weft_manager=debug");
     }
 
     #[test]
@@ -400,6 +370,7 @@ mod tests {
     #[test]
     fn setting_without_effect_is_accepted() {
         check_text("fast-path = false").unwrap();
+        check_text("compatibility = \"0.4\"").unwrap();
     }
 
     #[test]
@@ -407,7 +378,9 @@ mod tests {
         toml::from_str::<File>(EXAMPLE).unwrap();
         let daemon = crate::args::add_to(clap::Command::new("daemon"));
         let flags = daemon.get_arguments().filter_map(clap::Arg::get_long);
-        for flag in flags.filter(|flag| !["config", "help", "fast-path"].contains(flag)) {
+        for flag in
+            flags.filter(|flag| !["config", "help", "fast-path", "compatibility"].contains(flag))
+        {
             let start = format!("#{flag} = ");
             let line = EXAMPLE.lines().find(|line| line.starts_with(&start));
             let line = line.unwrap_or_else(|| panic!("no line {start}"));

@@ -56,10 +56,7 @@ async fn ask_leader(node: &Node, joined: &Joined) -> Option<Vote> {
             Err(_) => {}
         }
     };
-    let own = node.manager()?.store().status();
-    // A leader before 0.4.0 does not say. If it is not this store's, it has a majority without it.
-    let is_led = own.leadership.leader.is_some() && own.has_member(own.number);
-    match answer.in_raft.unwrap_or(is_led) {
+    match answer.in_raft? {
         true => (answer.node?.spec?.role() == Role::Manager).then_some(Vote::Kept),
         false => Some(Vote::Removed),
     }

@@ -1,7 +1,11 @@
 //! Checks of the hosts before any of them is changed.
 
 use weft_client::Error;
-use weft_model::tunnel::WIREGUARD_PORT;
+use weft_model::{
+    schema::{LEVEL, PREVIOUS, VERSION, level_of, release},
+    tunnel::WIREGUARD_PORT,
+};
+use weft_proto::v1;
 
 use crate::{Result, server::Server, source::Release};
 
@@ -16,6 +20,25 @@ const VXLAN_PORT: u16 = 4789;
 /// Returns the leading numbers of a version such as `6.1.0-18-amd64`, for comparisons.
 pub fn numbers(version: &str) -> Vec<u64> {
     version.split(|c: char| !c.is_ascii_digit()).map_while(|part| part.parse().ok()).collect()
+}
+
+/// Refuses a cluster with a node that cannot work beside this release.
+pub fn upgradable(what: &str, nodes: &[v1::Node]) -> Result {
+    let too_old = nodes.iter().filter(|node| level_of(&node.engine_version) < PREVIOUS);
+    let runs = too_old.map(|node| format!("{} runs {}", node.hostname, node.engine_version));
+    let runs = Vec::from_iter(runs).join(", ");
+    // Managers of this release have left such a node behind already.
+    let mut managers = nodes.iter().filter(|node| node.manager.is_some());
+    if runs.is_empty() || managers.all(|node| level_of(&node.engine_version) == LEVEL) {
+        return Ok(());
+    }
+    let previous = release(PREVIOUS);
+    let why = format!("{runs}, and only nodes of {previous} or later can work beside {VERSION}");
+    Err(Error::refused(what, why).or_hint(format!(
+        "first run `weft cluster upgrade` of {previous}; or upgrade all hosts at once: stop all \
+         daemons, install {VERSION}, and start them. Remove a node that no longer exists with \
+         `weft node rm --force`"
+    )))
 }
 
 /// Refuses two logins that lead to the same host.
@@ -129,4 +152,30 @@ pub fn warnings(servers: &[Server]) -> Vec<String> {
         (!names.is_empty()).then(|| format!("{}: {text}", names.join(", ")))
     };
     checks.into_iter().filter_map(warning).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The first node is the manager.
+    fn refusal(levels: &[u32]) -> Option<String> {
+        let node = |(number, level): (u8, &u32)| v1::Node {
+            hostname: format!("n{number}"),
+            engine_version: release(*level),
+            manager: (number == 1).then(v1::ManagerStatus::default),
+            ..Default::default()
+        };
+        let nodes = Vec::from_iter((1..).zip(levels).map(node));
+        upgradable("upgrade", &nodes).err().map(|error| error.to_string())
+    }
+
+    #[test]
+    fn only_a_cluster_of_the_previous_release_is_upgraded_host_by_host() {
+        assert_eq!(refusal(&[PREVIOUS, PREVIOUS, LEVEL]), None);
+        assert_eq!(refusal(&[LEVEL, PREVIOUS - 1]), None);
+        let refused = refusal(&[PREVIOUS, PREVIOUS - 1]).unwrap();
+        assert!(refused.contains(&format!("n2 runs {}, and", release(PREVIOUS - 1))), "{refused}");
+        assert!(refusal(&[0, LEVEL]).is_some());
+    }
 }

@@ -84,8 +84,7 @@ impl Server {
         command.stderr(Stdio::null());
         let client = tokio::time::timeout(ANSWER, Client::through(&self.uri(), command)).await;
         self.client = Some(client.ok().and_then(Result::ok).ok_or_else(|| {
-            self.refused("its daemon does not answer")
-                .or_hint("run `weft doctor` there; release 0.1.0 must be upgraded by hand")
+            self.refused("its daemon does not answer").or_hint("run `weft doctor` there")
         })?);
         self.ask().await
     }

@@ -21,9 +21,9 @@ const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Lines of output that are shown for each task of a service that does not start.
 const LOG_LINES: &str = "10";
 
-/// Creates the cluster, if the lab has a manager. Returns the warnings.
-pub(crate) fn form(lab: &Lab) -> Result<Vec<String>> {
-    let Some(founder) = lab.plan.founder() else { return Ok(Vec::new()) };
+/// Creates the cluster, if the lab has a manager.
+pub(crate) fn form(lab: &Lab) -> Result {
+    let Some(founder) = lab.plan.founder() else { return Ok(()) };
     let founder = lab.node(&founder.name)?;
     init(lab, &founder)?;
     process::each([Role::Manager, Role::Worker], |role| join_all(lab, &founder, role))?;
@@ -33,7 +33,7 @@ pub(crate) fn form(lab: &Lab) -> Result<Vec<String>> {
         Ok(())
     })?;
     wait_until_ready(lab, &founder)?;
-    allow_faults(lab, &founder)
+    founder.weft(&["cluster", "update", "--allow-faults"]).map(drop)
 }
 
 fn init(lab: &Lab, founder: &Node<'_>) -> Result {
@@ -73,23 +73,6 @@ fn wait_until_ready(lab: &Lab, founder: &Node<'_>) -> Result {
         }
     };
     if wait_for(READY_TIMEOUT, || check().is_ok()) { Ok(()) } else { check() }
-}
-
-/// Must follow the joins: a cluster that uses faults accepts no node of an older release.
-fn allow_faults(lab: &Lab, founder: &Node<'_>) -> Result<Vec<String>> {
-    let allowed = founder.weft(&["cluster", "update", "--allow-faults"]).and_then(|_| {
-        // A manager of an older release ignores the request.
-        match founder.weft(&["cluster", "inspect", "--format", "{{.Spec.AllowFaults}}"]) {
-            Ok(text) if text == "true" => Ok(()),
-            _ => Err(Error::new("cluster", "the leader's release has none")),
-        }
-    });
-    match allowed {
-        Err(error) if lab.plan.members().any(|node| node.program.is_some()) => {
-            Ok(vec![format!("faults stay off: {}", error.why)])
-        }
-        other => other.map(|()| Vec::new()),
-    }
 }
 
 /// Deploys a stack, and waits until its services run.

@@ -24,7 +24,6 @@ use crate::{
 pub struct Started {
     pub lab: Lab,
     pub guardian: Guardian,
-    pub warnings: Vec<String>,
 }
 
 impl Lab {
@@ -37,7 +36,7 @@ impl Lab {
         let cgroups = directory.mark()?;
         let lab = Self { name: name.to_owned(), plan, directory, cgroups, helper };
         match build(&lab, file) {
-            Ok(warnings) => Ok(Started { lab, guardian, warnings }),
+            Ok(()) => Ok(Started { lab, guardian }),
             Err(error) => {
                 // After a failure here, the guardian tries again.
                 let _ = lab.directory.remove().and_then(|()| guardian.dismiss());
@@ -76,7 +75,7 @@ fn claim(name: &str) -> Result<Directory> {
     }
 }
 
-fn build(lab: &Lab, file: &LabFile) -> Result<Vec<String>> {
+fn build(lab: &Lab, file: &LabFile) -> Result {
     lab.save()?;
     lab.cgroups.clone().create()?;
     let switch = lab.create_switch()?;
@@ -93,11 +92,10 @@ fn build(lab: &Lab, file: &LabFile) -> Result<Vec<String>> {
         node.start()
     })?;
     images::load(lab, &file.images)?;
-    let warnings = cluster::form(lab)?;
+    cluster::form(lab)?;
     file.stacks.iter().try_for_each(|stack| cluster::deploy(lab, stack))?;
     lab.set_ready()?;
-    lab.directory.unlock()?;
-    Ok(warnings)
+    lab.directory.unlock()
 }
 
 fn create_site(lab: &Lab, switch: Segment, plan: &SitePlan) -> Result {

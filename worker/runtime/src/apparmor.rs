@@ -13,7 +13,6 @@ use std::sync::{Mutex, PoisonError};
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
 use nix::sys::statfs::{PROC_SUPER_MAGIC, fstatfs};
 use weft_model::spec::{APPARMOR_OF_DOCKER, APPARMOR_UNCONFINED, ContainerSpec, Field, Invalid};
-use weft_proto::compatibility::{Former, host_keeps};
 
 use super::capabilities::{self, DeviceGuard};
 use super::namespaces::on_own_thread;
@@ -117,8 +116,7 @@ fn is_missing(name: &str) -> bool {
 /// `Invalid` if the container names a profile that is not loaded.
 pub(super) fn choose(config: &ContainerConfig) -> Result<String, Error> {
     let state = AppArmor::prepare();
-    let is_unasked = config.spec.apparmor_profile.is_empty();
-    if state == AppArmor::Off || is_unasked && host_keeps(Former::NoAppArmor) {
+    if state == AppArmor::Off {
         return Ok(String::new());
     }
     let name = wanted(config)?;

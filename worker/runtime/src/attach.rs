@@ -25,7 +25,7 @@ const HEADER: usize = 16;
 const MAX_PACKET: usize = 64 << 10;
 /// Bytes of input per packet. The shim holds them while the process does not read.
 const INPUT_CHUNK: usize = 4 << 10;
-/// Stream number of the record with which a shim of 0.2.0 reports lost output.
+/// Stream number of the record for lost output. A running container keeps its shim, and some send it.
 const LOST: u8 = 0;
 /// Stream number of the record that follows all output.
 const END: u8 = 3;
@@ -59,7 +59,7 @@ pub enum AttachRecord {
         stream: OutputStream,
         data: Bytes,
     },
-    /// Bytes of both streams that a shim of 0.2.0, which waits for no client, has dropped.
+    /// Bytes of both streams that a shim which waits for no client has dropped.
     Lost(u64),
 }
 

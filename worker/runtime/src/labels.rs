@@ -16,7 +16,7 @@ pub const ATTACHMENTS: &str = "weft.attachments";
 pub const NODE_ID: &str = "com.docker.swarm.node.id";
 
 /// Returns the labels of a container. That of a task also gets those by which Swarm's tools
-/// recognize it; they are derived, because containers of earlier releases do not store them.
+/// recognize it; they are derived from the stored ones.
 pub fn shown(id: &str, name: &str, stored: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let mut labels = stored.clone();
     if let Some((service, service_name)) = stored.get(SERVICE_ID).zip(stored.get(SERVICE_NAME)) {

@@ -176,22 +176,8 @@ fn save_applied(
 
 /// Restores the limits of a container that an earlier daemon started.
 pub(super) fn adopt(layout: &Layout, parents: &Parents) -> Result<(), Error> {
-    let Some(mut kept) = StoredContainer::load(layout)? else { return Ok(()) };
+    let Some(kept) = StoredContainer::load(layout)? else { return Ok(()) };
     let ContainerConfig { id, spec, .. } = &kept.config;
-    if parents.are_misplaced(&kept.applied) {
-        // A device that was unplugged meanwhile needs no rule.
-        let devices = devices::of(&kept.config).unwrap_or_default();
-        let rules = devices::rules(&kept.config, &devices);
-        match parents.take_over(id, spec, &rules, &kept.applied) {
-            Ok(applied) => {
-                tracing::info!(container = %id, "moved the container out of the daemon's service cgroup");
-                return save_applied(&mut kept, applied, layout);
-            }
-            Err(error) => {
-                tracing::warn!(container = %id, %error, "failed to move the container out of the daemon's service cgroup");
-            }
-        }
-    }
     for missing in parents.restore_limits(&kept.applied, spec) {
         tracing::warn!(container = %id, missing, "failed to restore a resource limit");
     }

@@ -7,7 +7,6 @@ use libcontainer::oci_spec::runtime::{
     Linux, LinuxNamespace, Mount as BundleMount, Process, Root, Spec,
 };
 use weft_model::spec::{Namespace, Propagation};
-use weft_proto::compatibility::{Former, host_keeps};
 
 use super::cgroup::Applied;
 use super::devices::{self, Device};
@@ -167,8 +166,7 @@ fn mounts(config: &ContainerConfig, layout: &Layout, applied: &Applied) -> Vec<B
 /// never covers an inner one.
 pub(super) fn own_mounts(config: &ContainerConfig, layout: &Layout) -> Vec<BundleMount> {
     let mut out = Vec::new();
-    let access =
-        if config.spec.read_only && !host_keeps(Former::WritableHosts) { "ro" } else { "rw" };
+    let access = if config.spec.read_only { "ro" } else { "rw" };
     for file in ["resolv.conf", "hosts", "hostname"] {
         let target = Path::new("/etc").join(file);
         out.push(bind(&layout.etc(file), &target, &["bind", access, "nosuid", "nodev"]));

@@ -12,8 +12,6 @@ use super::rootfs::Layer;
 use super::{ContainerConfig, Error};
 use weft_proto::file;
 
-mod upgrade;
-
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct StoredContainer {
     pub config: ContainerConfig,
@@ -32,8 +30,7 @@ struct Origin {
 }
 
 impl Origin {
-    /// Whether the file was copied from another directory. Version 0.1.0 did not save the
-    /// directory.
+    /// Whether the file was copied from another directory.
     fn is_elsewhere(&self, layout: &Layout) -> bool {
         !self.directory.as_os_str().is_empty() && self.directory != layout.state
     }
@@ -43,7 +40,7 @@ impl StoredContainer {
     /// Returns `None` if there is no file, or an incomplete one.
     pub(super) fn load(layout: &Layout) -> Result<Option<Self>, Error> {
         let bytes = Self::read(layout)?;
-        let mut kept: Option<Self> = serde_json::from_slice(&bytes).ok().and_then(upgrade::parse);
+        let mut kept: Option<Self> = serde_json::from_slice(&bytes).ok();
         if Self::is_copied(layout)?
             && let Some(kept) = &mut kept
         {

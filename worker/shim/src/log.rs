@@ -11,7 +11,7 @@
 //! 15  u8   flags: 1 = output could not be written here, 2 = the data begins within a line
 //! ```
 //!
-//! Shims of 0.2.0 write zeros for number and flags. Each record is written with one `writev`. A
+//! A stored log may have zeros for number and flags. Each record is written with one `writev`. A
 //! record without data and flags marks the start of another run of the container.
 //!
 //! If the disk has no room even for a header with flag 1, a hole of 16 bytes takes its place.

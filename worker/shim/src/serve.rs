@@ -10,7 +10,7 @@
 //!   are letters: `t` for a terminal, `i` for an input, `o` to close the input after the first client
 //!   that writes to it. OOM-FILE (may be empty) is the cgroup's file with a line `oom_kill N`
 //! - `attach`, INPUT (0 or 1), optionally `end`: with a socket as SCM_RIGHTS (`attach.rs`). The answer
-//!   `ok`, `end` promises a last record; shims of 0.2.0 ignore that field
+//!   `ok`, `end` promises a last record
 //! - `resize`, ROWS, COLUMNS: the terminal's size, also before there is one
 //! - `ports`, N: some published ports (`proxy.rs`), from the Nth on
 //! - `publish`, `PROTOCOL LISTEN TARGET`...: with a bound socket for each port, or with none

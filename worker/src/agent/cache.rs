@@ -24,8 +24,7 @@ use crate::mutex::lock;
 /// either the old or the new one.
 const FILE: &str = "assignments";
 const CHANGES_FILE: &str = "assignments.changes";
-/// Magic bytes of the files, which change with their format. A file of an unknown format is ignored,
-/// so release 0.1.0 does not use large assignments without their changes.
+/// Magic bytes of the files, which change with their format. A file of an unknown format is ignored.
 const SMALL: &[u8; 8] = b"weftasg1";
 const LARGE: &[u8; 8] = b"weftasg2";
 const CHANGES: &[u8; 8] = b"weftchg1";

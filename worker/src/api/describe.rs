@@ -43,7 +43,7 @@ pub(super) fn container(
         }
         None => add_task(found, indexed, &mut out),
     }
-    // Containers of earlier releases do not store their node.
+    // A container may not have stored its node.
     let task = found.id.as_str().parse().ok().and_then(|id: TaskId| indexed.tasks.get(&id));
     if let Some(node) = task.and_then(|task| task.node) {
         out.labels.insert(labels::NODE_ID.to_owned(), node.to_string());

@@ -158,7 +158,7 @@ pub(super) fn container(
         ..v1::Container::default()
     };
     if let Some(config) = found.and_then(|found| found.config.as_ref()) {
-        // The runtime adds only these. The rest of its copy is incomplete if 0.1.0 wrote it.
+        // The runtime adds only these.
         let mut shown = spec.clone();
         shown.log.clone_from(&config.spec.log);
         shown.ulimits.clone_from(&config.spec.ulimits);

@@ -86,12 +86,7 @@ impl Leader {
         }
         let request = || LocateVolumeRequest { name: volume.to_owned() };
         let get = |channel| async move { BindingServiceClient::new(channel).get(request()).await };
-        match self.call_any(get).await {
-            Err(status) if status.code() == Code::Unimplemented => {
-                Ok(LocateVolumeResponse::default())
-            }
-            answer => Ok(answer?.into_inner()),
-        }
+        Ok(self.call_any(get).await?.into_inner())
     }
 
     /// Looks up a network of the cluster.

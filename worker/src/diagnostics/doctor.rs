@@ -90,12 +90,6 @@ pub fn examine(facts: &Facts) -> Vec<Finding> {
             findings.extend(daemon.pending.iter().map(setting));
             findings.extend(daemon.lost.iter().map(|files| lost(files)));
             findings.extend(daemon.helpers.iter().filter_map(helper));
-            findings.extend(
-                daemon
-                    .held_back
-                    .iter()
-                    .map(|text| Finding::ok("compatibility", format!("as in 0.2: {text}"))),
-            );
             findings.extend(resolvers::examine(&daemon.resolvers));
             findings.extend(member::examine(daemon));
         }

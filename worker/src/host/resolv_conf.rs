@@ -14,7 +14,6 @@ use weft_dns::{
     Upstreams,
     files::{Overrides, PUBLIC_V4, ResolvConf, is_stub},
 };
-use weft_proto::compatibility::{Former, host_keeps};
 
 /// Resolver configuration of the host.
 pub const RESOLV_CONF: &str = "/etc/resolv.conf";
@@ -65,10 +64,7 @@ impl HostConf {
         let mut upstreams = conf.upstreams(|name| if_nametoindex(name).ok());
         // The names of exposed networks are for the host, not for its containers.
         upstreams.servers.retain(|server| !is_host_router(server.ip()));
-        // The DNS server guards only the search domains that it knows.
-        let is_unguarded = conf.ndots() > Some(0) && host_keeps(Former::SearchDomains);
-        let search = if is_unguarded { Vec::new() } else { conf.search() };
-        Resolving { upstreams, ndots: conf.ndots(), search }
+        Resolving { upstreams, ndots: conf.ndots(), search: conf.search() }
     }
 
     /// Returns all servers of the host, including a stub and those behind it.

@@ -11,7 +11,7 @@ use weft_image::{platform::PlatformError, registry, store};
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// Docker's text, which its clients and those of 0.2.0 look for.
+    /// Docker's text, which its clients look for.
     #[error("No such image: {0}")]
     NotFound(String),
     #[error(transparent)]

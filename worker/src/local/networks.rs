@@ -213,16 +213,12 @@ impl LocalEngine {
     ) -> Result<String, CallError> {
         let network = self.state().network_named(&text).ok().cloned();
         let of_plugin = network.as_deref().and_then(PluginNetwork::of);
-        let old = of_plugin.as_ref().filter(|it| self.context.drivers.record_local(it));
+        of_plugin.iter().for_each(|network| self.context.drivers.record_local(network));
         let removed = self.store.propose(request, move |state| {
             let id = state.network_named(&text)?.id;
             Ok(vec![Command::RemoveNetwork { id }])
         });
-        let removed = removed.await;
-        if let Some(network) = old.filter(|_| removed.is_err()) {
-            self.context.drivers.keep_old(network);
-        }
-        let removed = removed?;
+        let removed = removed.await?;
         if let Some(network) = &of_plugin {
             self.context.drivers.remove_local(network).await;
         }

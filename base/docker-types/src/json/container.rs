@@ -184,7 +184,7 @@ fn published_text(run: &[&v1::PortBinding]) -> String {
     )
 }
 
-/// Returns the mounts. 0.1.0 only reports those that were asked for.
+/// Returns the mounts; before the runtime has the container, those that were asked for.
 pub fn mounts(container: &v1::Container) -> &[v1::Mount] {
     let spec = container.run.as_ref().and_then(|run| run.container.as_ref());
     let requested = spec.map_or(&[][..], |spec| &spec.mounts);

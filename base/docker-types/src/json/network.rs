@@ -133,8 +133,8 @@ objects! {
 }
 
 impl Network {
-    /// `nodes` provides node names missing in the endpoints; `verbose` adds the services.
-    pub fn new(network: &v1::Network, nodes: &[v1::Node], verbose: bool) -> Self {
+    /// `verbose` adds the services.
+    pub fn new(network: &v1::Network, verbose: bool) -> Self {
         let mut spec = network.spec.clone().unwrap_or_default();
         if network.vni != 0 {
             spec.options.insert(VNI_OPTION.to_owned(), network.vni.to_string());
@@ -167,7 +167,7 @@ impl Network {
             options: spec.options,
             labels: spec.labels,
             encrypted: is_overlay.then_some(network.encrypted),
-            peers: is_overlay.then(|| peers(&network.endpoints, nodes)),
+            peers: is_overlay.then(|| peers(&network.endpoints)),
             services: (verbose || !network.vips.is_empty()).then(|| services(network)),
             ..Self::default()
         }
@@ -239,14 +239,11 @@ fn member(endpoint: &v1::Endpoint) -> (String, Member) {
 }
 
 /// Returns the nodes of the network with their data path addresses.
-fn peers(endpoints: &[v1::Endpoint], nodes: &[v1::Node]) -> Vec<Peer> {
+fn peers(endpoints: &[v1::Endpoint]) -> Vec<Peer> {
     let by_id: BTreeMap<&str, &v1::Endpoint> =
         endpoints.iter().map(|endpoint| (endpoint.node_id.as_str(), endpoint)).collect();
     let peers = by_id.into_iter().filter(|(id, _)| !id.is_empty()).map(|(id, endpoint)| {
-        let (name, address) = match nodes.iter().find(|node| node.id == id) {
-            Some(node) => (&node.hostname, &node.data_path_addr),
-            None => (&endpoint.node_hostname, &endpoint.data_path_addr),
-        };
+        let (name, address) = (&endpoint.node_hostname, &endpoint.data_path_addr);
         Peer { name: if name.is_empty() { id } else { name }.into(), address: address.clone() }
     });
     peers.collect()

@@ -65,9 +65,7 @@ pub fn add_place(
         row.table.insert("Node".into(), format!("{node} ({})", binding.node_state));
     }
     let services = binding.map_or(&[][..], |binding| &binding.services);
-    // Nodes before 0.3.0 name only containers.
-    let known = if volume.users.is_empty() { &volume.used_by } else { &volume.users };
-    let mut users = [services, known].concat();
+    let mut users = [services, &volume.users].concat();
     users.sort();
     users.dedup();
     row.fields.insert("Node".into(), node.into());
@@ -185,6 +183,5 @@ fn scope(volume: &v1::Volume) -> &'static str {
 
 /// Returns whether a volume is in use even without a container, because it has a service's data.
 pub fn is_kept(volume: &v1::Volume) -> bool {
-    // Nodes before 0.4.0 keep only bound volumes.
     volume.kept || volume.bound
 }

@@ -17,7 +17,7 @@ pub enum Change {
     Set(Key, Item),
     /// The item was removed.
     Drop(Key),
-    /// Only the members and names of the cluster have changed. Not for nodes of 0.1.0.
+    /// Only the members and names of the cluster have changed.
     Cluster {
         members: Patch<IpAddr>,
         labels: Patch<u64>,

@@ -8,14 +8,10 @@ use super::label_hash;
 use crate::{
     id::{NetworkId, ServiceId},
     object::{Attachment, Holder, Node, Task},
-    schema::Level,
     spec::Near,
     state::State,
     task_state::Desired,
 };
-
-/// Level from which nodes understand [`UnplacedItem`] and sites.
-const DISCOVERY: Level = 2;
 
 /// A task of a service with named ports that has its addresses, but no node yet. Its peers may need
 /// the complete list of members before they start.
@@ -40,7 +36,7 @@ impl State {
             return (*kept == attachment.addresses && task.desired != Desired::Remove)
                 .then_some(&**task);
         }
-        let listed = self.level() >= DISCOVERY && self.service(task.service)?.spec.lists_ports();
+        let listed = self.service(task.service)?.spec.lists_ports();
         (listed && task.is_live()).then_some(&**task)
     }
 
@@ -62,9 +58,6 @@ impl State {
 
     /// Returns all sites that a node is part of.
     pub(super) fn sites(&self, node: &Node) -> BTreeSet<Site> {
-        if self.level() < DISCOVERY {
-            return BTreeSet::new();
-        }
         let kinds = node.spec.labels.keys().cloned().map(Near::Label).chain([Near::Node]);
         kinds.filter_map(|near| self.site_by(&near, node)).collect()
     }

@@ -36,10 +36,7 @@ impl State {
     pub(super) fn address_items(&self) -> BTreeMap<NodeId, AddressItem> {
         let mut all = self.nodes().map(|node| &node.description).peekable();
         let is_ipv4 = all.peek().is_some_and(|first| first.address.is_ipv4());
-        let is_plain = |it: &crate::object::NodeDescription| {
-            it.address.is_ipv4() == is_ipv4 || !self.supports(super::relays::RELAYS)
-        };
-        if all.all(|it| it.private.is_none() && is_plain(it)) {
+        if all.all(|it| it.private.is_none() && it.address.is_ipv4() == is_ipv4) {
             return BTreeMap::new();
         }
         let items = self.nodes().map(|node| {

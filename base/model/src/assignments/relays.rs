@@ -10,16 +10,11 @@ use serde::{Deserialize, Serialize};
 use crate::{
     id::NodeId,
     object::{Node, NodeAddresses, NodeState},
-    schema::Level,
     spec::Role,
     state::State,
     tunnel::{PublicKey, WireguardBackend},
 };
 
-/// Level from which nodes relay for each other.
-pub const RELAYS: Level = 2;
-/// Level from which two open nodes use a relay while the path between them is broken.
-const DETOURS: Level = 3;
 /// Most relays in use. A node registers at all of them, so that any two nodes share one.
 pub const RELAYS_MAX: usize = 8;
 
@@ -75,15 +70,13 @@ impl Node {
 }
 
 impl State {
-    /// Returns whether some node may need relays, and all nodes support them.
+    /// Returns whether some node may need relays.
     pub fn uses_relays(&self) -> bool {
-        self.nodes_without_vxlan().next().is_some() && self.supports(RELAYS) || self.has_detours()
+        self.nodes_without_vxlan().next().is_some() || self.has_detours()
     }
 
     pub(crate) fn has_detours(&self) -> bool {
-        self.nodes().nth(2).is_some()
-            && self.networks().any(|it| it.encrypted)
-            && self.supports(DETOURS)
+        self.nodes().nth(2).is_some() && self.networks().any(|it| it.encrypted)
     }
 
     /// Returns the relays: first the nodes that were chosen by hand, then the oldest managers. Workers

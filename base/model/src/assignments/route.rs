@@ -11,14 +11,11 @@ use super::{Item, Items, Key, label_hash};
 use crate::{
     id::AttachmentId,
     object::{Node, Service},
-    schema::{Level, is_default},
+    schema::is_default,
     secret::SecretData,
     spec::{Route, RouteTls},
     state::State,
 };
-
-/// Level from which the hosts of one secret share a copy of it.
-const SHARED_CERTIFICATES: Level = 3;
 
 /// The routes of a service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,24 +59,12 @@ impl Items {
 impl State {
     pub(super) fn add_routes(&self, own: &Node, items: &mut BTreeMap<Key, Item>) {
         let Some(cluster) = self.cluster().filter(|_| own.is_edge()) else { return };
-        // Release 0.4.0 has stored restrictions beside such nodes. Without the route alone, the one above
-        // it would get its requests.
-        let guarded = self
-            .routes()
-            .map(|(_, route)| route)
-            .filter(|route| route.is_guarded() && !own.restricts_routes());
-        let withheld = Vec::from_iter(
-            guarded.flat_map(|route| route.wildcard().into_iter().chain([route.host.clone()])),
-        );
         for service in self.publishing_services().filter(|it| !it.spec.routes.is_empty()) {
-            let mut item = self.routes_item(service, own);
-            item.routes.retain(|route| !withheld.contains(&route.host));
-            items.insert(Key::Routes(service.id), Item::Routes(item));
+            items.insert(Key::Routes(service.id), Item::Routes(self.routes_item(service, own)));
         }
         let mut first_hosts = BTreeMap::new();
         for (host, tls) in self.routed_hosts() {
-            let is_shared =
-                matches!(tls, RouteTls::Secret(_)) && self.level() >= SHARED_CERTIFICATES;
+            let is_shared = matches!(tls, RouteTls::Secret(_));
             let first =
                 Some(*first_hosts.entry(tls).or_insert(host)).filter(|it| is_shared && *it != host);
             let order = self.host_certificate(host).and_then(|it| it.order.as_ref());

@@ -35,8 +35,7 @@ impl ClientCertificate {
     /// Serial number of the record that stands for all certificates without one of their own.
     pub const UNLISTED: &str = "unlisted";
 
-    /// Returns the record that revokes all certificates without one of their own. Unlike a new field,
-    /// it can be written while the nodes of a backup count as running an older release.
+    /// Returns the record that revokes all certificates without one of their own.
     pub fn revocation_of_unlisted(now: Time) -> Self {
         const YEAR_9000: Time = Time(221_845_392_000_000);
         Self {

@@ -69,18 +69,12 @@ pub struct ClusterSpec {
     /// See [`ClusterSpec::daemon_grace`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub daemon_grace_period: Option<Duration>,
-    /// See [`crate::compatibility`]. The leader sets it.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub from_0_2: bool,
 }
 
 /// Default of [`ClusterSpec::daemon_grace`].
 pub const DAEMON_GRACE: Duration = Duration::from_secs(5 * 60);
 
 impl ClusterSpec {
-    /// Level that allows [`Self::encrypt_ingress`].
-    pub const ENCRYPT_INGRESS_LEVEL: crate::schema::Level = 2;
-
     /// Returns how long the tasks of a stopped daemon keep their traffic and their slots.
     pub fn daemon_grace(&self) -> Duration {
         self.daemon_grace_period.unwrap_or(DAEMON_GRACE)
@@ -112,7 +106,6 @@ impl Default for ClusterSpec {
             allow_faults: false,
             encrypt_ingress: false,
             daemon_grace_period: None,
-            from_0_2: false,
         }
     }
 }
@@ -191,7 +184,7 @@ pub struct Cluster {
     /// Replaced root certificates, the most recent last.
     #[serde(default, skip_serializing_if = "is_default")]
     pub former_roots: Vec<FormerRoot>,
-    /// Level of the release that has created the cluster; 0 for all before 0.5.0.
+    /// Level of the release that has created the cluster, if that has recorded it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub founded: crate::schema::Level,
     /// Times of the backups that removed nodes have made, which are still expected.

@@ -10,13 +10,7 @@ use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
 use super::{Meta, NodeHealth, NodePlugin, NodeVolumes};
-use crate::{
-    id::NodeId,
-    schema::{Level, is_default},
-    spec::NodeSpec,
-    time::Time,
-    tunnel::Tunnel,
-};
+use crate::{id::NodeId, schema::is_default, spec::NodeSpec, time::Time, tunnel::Tunnel};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NodeState {
@@ -40,9 +34,6 @@ impl NodeState {
         }
     }
 }
-
-/// Level that allows nodes to have public addresses.
-pub const PUBLIC_ADDRESSES: Level = 2;
 
 /// Returns the interval at which a node is tested for being [closed](NodeDescription::closed). It
 /// grows with the cluster, so that a manager tests about ten nodes per second at most.
@@ -133,15 +124,6 @@ pub struct NodeDescription {
     pub disk_full: bool,
     #[serde(default, skip_serializing_if = "is_default")]
     pub health: NodeHealth,
-    /// Whether the setting `compatibility` is "0.2", if it is given.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub asks_for_0_2: Option<bool>,
-    /// Level of the release in the setting `compatibility`, if it is given.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub compatibility: Option<crate::schema::Level>,
-    /// Whether the node has seen this cluster come straight from 0.2.0.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub from_0_2: bool,
     /// Whether a closed node was open before.
     #[serde(default, skip_serializing_if = "is_default")]
     pub was_open: bool,
@@ -154,8 +136,7 @@ pub struct NodeDescription {
     /// At most [`BrokenPath::MAX`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub broken_paths: Vec<BrokenPath>,
-    /// Whether the daemon was stopped on purpose and has left its containers running. Releases that
-    /// skip this field treat the node as any silent one, so it does not prevent a downgrade.
+    /// Whether the daemon was stopped on purpose and has left its containers running.
     #[serde(default, skip_serializing_if = "is_default")]
     pub stopped: bool,
 }
@@ -230,7 +211,7 @@ pub struct RemovedNode {
     pub address: SocketAddr,
     /// VTEP address.
     pub data_path: IpAddr,
-    /// See [`NodeDescription::machine`]; empty in a cluster that a node of 0.2.0 can join.
+    /// See [`NodeDescription::machine`]; empty if it is unknown.
     #[serde(default, skip_serializing_if = "is_default")]
     pub machine: String,
     pub since: Time,

@@ -8,7 +8,7 @@ use super::{JobRuns, Meta, PendingReason};
 use crate::spec::rules::NetworkRules;
 use crate::{
     id::{AttachmentId, NetworkId, NodeId, ServiceId, TaskId},
-    schema::{Level, is_default},
+    schema::is_default,
     spec::{ContainerSpec, NetworkUse, Reservations, ServicePort, ServiceSpec, UpdateConfig},
     task_state::{Desired, TaskState},
     time::Time,
@@ -272,7 +272,7 @@ pub struct Task {
     /// The first of the tasks whose writable layer and host name this one has. It may have been deleted.
     #[serde(default, skip_serializing_if = "is_default")]
     pub inherits: Option<TaskId>,
-    /// [`ServiceSpec::force_update`] of the task's spec; 0 below [`Task::HANDOVER_LEVEL`].
+    /// [`ServiceSpec::force_update`] of the task's spec.
     #[serde(default, skip_serializing_if = "is_default")]
     pub force_update: u64,
     /// The newest `Service::spec_version` that the task is known to match.
@@ -317,9 +317,6 @@ pub enum Cause {
 }
 
 impl Task {
-    /// Schema level from which tasks are held, retained and confirmed.
-    pub const HANDOVER_LEVEL: Level = 2;
-
     /// Returns why the task has ended; `None` if it has not.
     pub fn cause(&self) -> Option<Cause> {
         Some(match self.status.state {

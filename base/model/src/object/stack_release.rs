@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{schema::Level, spec::ServiceSpec, time::Time};
+use crate::{spec::ServiceSpec, time::Time};
 
 /// The objects of a stack after a deployment or rollback.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,7 +25,5 @@ pub struct StackRelease {
 }
 
 impl StackRelease {
-    /// Level that allows the history, canaries, and [`crate::command::UpdateKind::Supersede`].
-    pub const LEVEL: Level = 3;
     pub const KEPT: usize = 10;
 }

@@ -1,13 +1,8 @@
 //! Changes that are made during an update, and are no part of it.
 
 use super::ServiceSpec;
-use crate::schema::Level;
 
 impl ServiceSpec {
-    /// Level that allows [`crate::command::UpdateKind::Amend`] and
-    /// [`crate::command::UpdateKind::Adjust`].
-    pub const AMEND_LEVEL: Level = 4;
-
     /// Repeats the change from `old` to `new` in the spec before the update. Its tasks still serve, and
     /// a rollback should undo only the update.
     pub(crate) fn amend(&mut self, old: &Self, new: &Self) {

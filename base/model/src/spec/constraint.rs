@@ -68,11 +68,6 @@ impl Constraint {
         let is_label = matches!(self.key, Key::Label(_) | Key::EngineLabel(_));
         self.names_node() || (is_label && self.equal == Comparison::Equal)
     }
-
-    /// Returns whether the condition concerns a label of the daemon.
-    pub(crate) fn is_on_engine_label(&self) -> bool {
-        matches!(self.key, Key::EngineLabel(_))
-    }
 }
 
 impl FromStr for Constraint {

@@ -65,7 +65,6 @@ pub struct ContainerSpec {
     pub limits: Limits,
     /// Working directory; `/` if empty.
     pub workdir: String,
-    // Older specs lack the fields from here on.
     /// `USER[:GROUP]`, names or numbers; root if empty.
     #[serde(default)]
     pub user: String,
@@ -105,8 +104,7 @@ pub struct ContainerSpec {
     /// Whether system calls are not filtered.
     #[serde(default, skip_serializing_if = "is_default")]
     pub seccomp_unconfined: bool,
-    /// Template for the host name of each task, for services only. Older managers reject braces in
-    /// `hostname`.
+    /// Template for the host name of each task, for services only.
     #[serde(default, skip_serializing_if = "is_default")]
     pub hostname_template: String,
     /// Whether the container uses the node's network namespace instead of networks, for services
@@ -125,7 +123,7 @@ pub struct ContainerSpec {
     pub one_off: Option<crate::id::ServiceId>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub detached: Option<AfterExit>,
-    /// The node finds the image by its name. Release 0.1.0 has directories only.
+    /// The node finds the image by its name.
     #[serde(default, skip_serializing_if = "is_default")]
     pub by_name: bool,
     /// Command in front of `args`. Empty: the image's; one empty word: none.

@@ -263,6 +263,7 @@ fields! {
     // Arguments of calls
     RequestId: Phrase("request id"),
     UpdateMask: Phrase("update_mask"),
+    SchemaLevel: Phrase("schema_level"),
     PageToken: Phrase("page_token"),
     WatchedObjects: Phrase("objects"),
     Filter: Setting("filter"),

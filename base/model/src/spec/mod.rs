@@ -9,6 +9,7 @@ mod cron;
 mod field;
 pub(crate) mod guard;
 mod health;
+mod host_paths;
 mod image;
 mod log;
 mod members;
@@ -43,6 +44,7 @@ pub use constraint::{Affinity, Constraint};
 pub use container::{AfterExit, ContainerSpec, HOSTNAME_MAX, STOP_GRACE};
 pub use field::Field;
 pub use health::{Health, HealthTest};
+pub use host_paths::host_paths;
 pub use image::{OCI_LAYOUT, ROOTFS};
 pub use log::{LogConfig, LogDriver, Rotation};
 pub use mount::{

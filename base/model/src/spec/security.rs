@@ -85,16 +85,6 @@ impl ContainerSpec {
             || has(&self.cap_add, "ALL") && !has(&self.cap_drop, "NET_ADMIN")
     }
 
-    /// The first level whose specs can name an AppArmor profile.
-    pub const APPARMOR_LEVEL: crate::schema::Level = 2;
-
-    /// Removes a choice of AppArmor profile that restricts nothing beyond the default.
-    pub fn forget_builtin_apparmor(&mut self) {
-        if [APPARMOR_UNCONFINED, APPARMOR_OF_DOCKER].contains(&self.apparmor_profile.as_str()) {
-            self.apparmor_profile.clear();
-        }
-    }
-
     /// Rejects kernel settings of the network: in the host's network namespace, they would change
     /// the host.
     pub(super) fn check_on_host(&self) -> Result<(), Invalid> {

@@ -141,9 +141,6 @@ pub struct Placement {
 }
 
 impl Placement {
-    /// Level of `platforms`, and of [`ServiceSpec::host_lines`].
-    pub const PLATFORMS_LEVEL: crate::schema::Level = 3;
-
     /// `platform` is an operating system and an architecture.
     pub fn allows_platform<'a>(&self, platform: impl IntoIterator<Item = &'a str> + Clone) -> bool {
         let matches = |wanted: &String| {
@@ -252,7 +249,7 @@ pub struct ServiceSpec {
 /// Whether tasks get the default network while their service has no other.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DefaultNetwork {
-    /// Tasks get no default network: the service has never needed one, or is older than 0.5.0.
+    /// Tasks get no default network: the service has never been given one.
     #[default]
     Unset,
     Allowed,
@@ -261,9 +258,6 @@ pub enum DefaultNetwork {
 }
 
 impl ServiceSpec {
-    /// Schema level of [`Self::in_project`].
-    pub const PROJECT_LEVEL: crate::schema::Level = 4;
-
     /// Returns a service of `replicas` tasks with Docker's defaults.
     pub fn replicated(name: &str, replicas: u32, container: ContainerSpec) -> Self {
         Self {

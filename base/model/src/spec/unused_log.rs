@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::{Field, Invalid, LogConfig, LogDriver, check_label_count};
-use crate::schema::Level;
 
 const DRIVER_MAX: usize = 256;
 
@@ -19,9 +18,6 @@ pub struct UnusedLog {
 }
 
 impl UnusedLog {
-    /// Level from which it can be stored.
-    pub const LEVEL: Level = 2;
-
     /// Takes what Weft lacks out of the given settings. An unknown driver takes all options along.
     pub fn take(driver: &mut String, options: &mut BTreeMap<String, String>) -> Self {
         if !driver.is_empty() && driver.parse::<LogDriver>().is_err() {

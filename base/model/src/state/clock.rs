@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use super::{State, level::WRONG_CLOCKS};
+use super::{Rule, State};
 use crate::{
     command::{Applied, Command},
     time::Time,
@@ -12,16 +12,23 @@ use crate::{
 /// A clock that is behind the state by less is left to catch up. Those of two leaders never agree.
 const TOLERANCE: Duration = Duration::from_secs(5);
 
+/// Number of client certificates, or of join tokens, from which the expired ones are deleted.
+const EXPIRED_KEPT: usize = 500;
+
 impl State {
     /// Returns by how much the state's time is ahead of a clock, unless that is little.
     pub fn ahead_of(&self, clock: Time) -> Option<Duration> {
         Some(self.now.since(clock)).filter(|gap| *gap > TOLERANCE)
     }
 
-    /// Returns the command that sets the state's time back to a clock, if it is needed and possible.
+    /// Returns the command that sets the state's time back to a clock, if it is needed.
     pub fn rewind_to(&self, clock: Time) -> Option<Command> {
-        self.ahead_of(clock)?;
-        self.supports(WRONG_CLOCKS).then_some(Command::RewindClock { to: clock })
+        self.ahead_of(clock).map(|_| Command::RewindClock { to: clock })
+    }
+
+    /// Returns whether the expired ones among `count` records are kept: the clock may be ahead.
+    pub(super) fn keeps_expired(&self, count: usize) -> bool {
+        self.follows(Rule::ExpiredAreKept) && count < EXPIRED_KEPT
     }
 
     /// Returns when the state's time was last set back, and by how much.

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::{State, expect_version};
+use super::{Rule, State, expect_version};
 use crate::{
     command::{Applied, NewNode},
     object::{Cluster, ClusterSpec, ExtraToken, Secret},
@@ -34,6 +34,9 @@ impl State {
         }
         check_spec(&cluster.spec)?;
         self.cluster = Some(Arc::new(cluster.clone()));
+        if self.follows_at(cluster.founded, Rule::ClusterStartsAtItsLevel) {
+            self.level = cluster.founded;
+        }
         self.insert_node(node)?;
         Ok(Applied::of(cluster.id))
     }
@@ -55,7 +58,7 @@ impl State {
                 hint: "remove the networks first".to_owned(),
             });
         }
-        let may_move = self.level >= super::level::WIREGUARD_PORT_MOVES;
+        let may_move = self.follows(Rule::WireguardPortMoves);
         if may_move
             && found.spec.wireguard_port != spec.wireguard_port
             && self.publishes_near(spec.wireguard_port)

@@ -73,8 +73,8 @@ impl State {
         let nodes = self.changed_nodes(next);
         let services = self.changed_services(next);
         let externals = differences(self.externals.iter(), next.externals.iter());
-        // Every node knows the members, the names in use, and the revoked clients. The level
-        // decides which of its own facts a node is told.
+        // Every node knows the members, the names in use, and the revoked clients. A migration may
+        // change anything.
         let all_nodes = !self.has_same_cluster(next)
             || self.level != next.level
             || self.revoked_clients().ne(next.revoked_clients())
@@ -128,7 +128,7 @@ impl State {
         for network in self.changed_networks(next) {
             touched.networks.extend(network.any().map(|network| network.id));
         }
-        // The level decides which hidden tasks keep their connections, and which are probed.
+        // A migration may change anything.
         if self.level != next.level {
             touched.networks.extend(next.networks().map(|network| network.id));
         }

@@ -42,7 +42,7 @@ fn settings(old: &ClusterSpec, new: &ClusterSpec) -> String {
     let names = changed!(old, new, ClusterSpec:
         pools subnet_size data_path_port certificate_expiry task_history_limit encrypt_overlays
         wireguard_port key_rotation autolock swarm_tuning manual_ingress acme_directory acme_ca
-        trusted_proxies proxy_protocol allow_faults encrypt_ingress daemon_grace_period from_0_2;);
+        trusted_proxies proxy_protocol allow_faults encrypt_ingress daemon_grace_period;);
     Vec::from_iter(names).join(", ")
 }
 

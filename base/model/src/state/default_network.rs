@@ -8,16 +8,12 @@ use std::sync::Arc;
 use super::{Referent, State};
 use crate::{
     object::Network,
-    schema::Level,
     spec::{DefaultNetwork, NetworkSpec, ServiceSpec},
 };
-
-const LEVEL: Level = NetworkSpec::DEFAULT_LEVEL;
 
 impl NetworkSpec {
     /// Name of the default network. Users cannot give it to another one.
     pub const DEFAULT: &str = "default";
-    pub const DEFAULT_LEVEL: Level = 4;
 
     pub fn is_default(&self) -> bool {
         self.name == Self::DEFAULT
@@ -49,26 +45,13 @@ impl State {
         let is_allowed = match earlier.map(|earlier| earlier.default_network) {
             Some(DefaultNetwork::Allowed) => true,
             Some(DefaultNetwork::Unset) => {
-                // Before 0.5.0, the removal of its last network isolated a service.
-                self.cluster().is_some_and(|cluster| cluster.founded >= LEVEL)
-                    && spec.names_no_network()
-                    && earlier.is_some_and(|earlier| self.has_way_out(earlier))
+                spec.names_no_network() && earlier.is_some_and(|earlier| self.has_way_out(earlier))
             }
             Some(DefaultNetwork::Declined) | None => spec.names_no_network(),
         };
-        if is_allowed
-            && spec.default_network == DefaultNetwork::Unset
-            && self.offers_default_network()
-        {
+        if is_allowed && spec.default_network == DefaultNetwork::Unset {
             spec.default_network = DefaultNetwork::Allowed;
         }
-    }
-
-    /// Nobody asks for the default network, so it must not end an upgraded cluster's way back to 0.4.0.
-    fn offers_default_network(&self) -> bool {
-        let founded = self.cluster().map(|cluster| cluster.founded);
-        let behaves_as = self.asked_compatibility().or(founded);
-        self.level() >= LEVEL || behaves_as >= Some(LEVEL) && self.supports(LEVEL)
     }
 
     fn has_way_out(&self, spec: &ServiceSpec) -> bool {

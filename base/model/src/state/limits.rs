@@ -6,7 +6,7 @@ use super::State;
 use crate::{
     spec::{Access, Constraint, Mount, ServiceSpec},
     stack,
-    team::{CONFINED, FOREIGN_NETWORKS, GRANTED, Grant, NODE_PORTS, OWNERS_LEVEL, Right},
+    team::{CONFINED, FOREIGN_NETWORKS, GRANTED, Grant, NODE_PORTS, Right},
 };
 
 pub(super) const PIDS_MAX: u64 = 4_096;
@@ -131,7 +131,7 @@ impl State {
                         spec.name
                     ));
                 }
-                new.revoked.extend(self.supports(OWNERS_LEVEL).then_some(lost));
+                new.revoked.insert(lost);
             }
         }
         warnings
@@ -178,16 +178,11 @@ impl State {
 
         // An alias on another's network could take over a name there.
         let mut foreign = BTreeSet::new();
-        for usage in spec.networks.iter_mut().filter(|usage| !usage.aliases.is_empty()) {
+        for usage in spec.networks.iter().filter(|usage| !usage.aliases.is_empty()) {
             let owner =
                 self.network(usage.network).and_then(|network| stack::name(&network.spec.labels));
-            if grant.allows(Right::Deploy, owner) {
-                continue;
-            }
-            if self.supports(OWNERS_LEVEL) {
+            if !grant.allows(Right::Deploy, owner) {
                 foreign.insert(usage.network.to_string());
-            } else {
-                usage.aliases.clear();
             }
         }
         let ports =

@@ -14,7 +14,7 @@ use crate::{
 impl Node {
     /// Label of a node that `cluster reboot` has drained.
     pub const REBOOT_LABEL: &str = "weft.rebooting";
-    /// Value of that label. Clients of 0.4.0 set another one, and wait for the volumes to leave.
+    /// Value of that label. With any other, the volumes leave.
     pub const KEEP_DATA: &str = "keep-data";
 
     /// Returns whether the node is drained for a short absence, so that its volumes stay.

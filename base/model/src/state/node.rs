@@ -2,15 +2,11 @@
 
 use std::sync::Arc;
 
-use super::{
-    State, expect_version,
-    level::{DEMOTION_OF_UNREACHABLE, PROMOTION_FORGETS_STORE},
-    not_found,
-};
+use super::{Rule, State, expect_version, level::check_level, not_found};
 use crate::{
-    command::{Applied, Command, Force, NewNode},
+    command::{Applied, Force, NewNode},
     id::{NodeId, TaskId},
-    object::{Meta, Node, NodeDescription, NodeState, PUBLIC_ADDRESSES, RemovedNode, Secret},
+    object::{Meta, Node, NodeDescription, NodeState, RemovedNode, Secret},
     rejected::Rejected,
     spec::{NodeSpec, Role, check_label_count},
     task_state::TaskState,
@@ -31,7 +27,7 @@ impl State {
             let id = new.id.to_string();
             return Err(Rejected::Exists { kind: "node".to_owned(), name: id.clone(), id });
         }
-        self.check_level(&new.description)?;
+        check_level(&new.description, self.level)?;
         self.delete_predecessors(&new.description);
         self.check_addresses(new.id, &new.description)?;
         let number = self.require_cluster()?.next_number;
@@ -86,29 +82,18 @@ impl State {
         if demoted && self.managers() == 1 {
             return Err(last_manager("demoted", &node.description.hostname));
         }
-        if demoted && !(is_away(node) && self.level >= DEMOTION_OF_UNREACHABLE) {
+        if demoted && !(is_away(node) && self.follows(Rule::UnreachableIsDemoted)) {
             self.check_quorum_without(node)?;
         }
         // A hello that the demotion has overtaken may have recorded the former store again.
         let promoted = (node.spec.role, spec.role) == (Role::Worker, Role::Manager);
-        let forgets = demoted || promoted && self.level >= PROMOTION_FORGETS_STORE;
+        let forgets = demoted || promoted && self.follows(Rule::PromotionForgetsStore);
         self.change_node(id, |node| {
             node.spec = spec.clone();
             // The store of a demoted manager is deleted; a new one has a new incarnation.
             if forgets {
                 node.raft_incarnation = None;
             }
-        })
-    }
-
-    /// Returns whether a command demotes an unreachable manager while most others are unreachable,
-    /// too. The cluster still has a quorum then if those managers never got their votes.
-    pub(super) fn demotes_one_of_many_unreachable(&self, command: &Command) -> bool {
-        let Command::UpdateNode { id, spec, .. } = command else { return false };
-        self.node(*id).is_some_and(|node| {
-            (node.spec.role, spec.role) == (Role::Manager, Role::Worker)
-                && is_away(node)
-                && self.check_quorum_without(node).is_err()
         })
     }
 
@@ -142,7 +127,10 @@ impl State {
         raft_incarnation: Option<&str>,
     ) -> Result<Applied, Rejected> {
         let node = self.node(id).ok_or_else(|| not_found("node", id))?;
-        self.check_level(description)?;
+        // The leader also describes workers that a migration has left behind.
+        if description.engine_version != node.description.engine_version {
+            check_level(description, self.level)?;
+        }
         self.check_addresses(id, description)?;
         if let (Some(known), Some(shown)) = (node.raft_incarnation.as_deref(), raft_incarnation)
             && known != shown
@@ -159,8 +147,7 @@ impl State {
             return Ok(Applied::of(id));
         }
         let mut next = Node::clone(node);
-        // The version must count the same changes on every manager, including those of 0.1.0.
-        if !same_store || as_in_0_1_0(&node.description) != as_in_0_1_0(description) {
+        if !same_store || changes_version(&node.description, description) {
             next.meta.touch(self.now);
         }
         next.description = description.clone();
@@ -246,7 +233,8 @@ impl State {
         if self.addresses_held_at(id) == 0 {
             return self.delete_node(id);
         }
-        let machine = (self.level >= PUBLIC_ADDRESSES).then_some(&node.description.machine);
+        let machine =
+            self.follows(Rule::RemovedNodeHasMachine).then_some(&node.description.machine);
         let removed = RemovedNode {
             id,
             hostname: node.description.hostname.clone(),
@@ -326,35 +314,19 @@ impl State {
     }
 }
 
-/// Returns the description without the fields that 0.1.0 does not know.
-fn as_in_0_1_0(description: &NodeDescription) -> NodeDescription {
-    NodeDescription {
-        volumes: Default::default(),
-        plugins: Default::default(),
-        local_networks: Default::default(),
-        wide_routes: Default::default(),
-        private: None,
-        no_ipv6: false,
-        machine: String::new(),
-        labels: Default::default(),
-        certificate_root: String::new(),
-        trusted_root: String::new(),
-        unavailable_ports: Default::default(),
-        input_firewall: String::new(),
-        closed: false,
-        no_vxlan: false,
-        disk_full: false,
-        health: Default::default(),
-        asks_for_0_2: None,
-        compatibility: None,
-        host_addresses: Default::default(),
-        from_0_2: false,
-        was_open: false,
-        second_address: None,
-        broken_paths: Vec::new(),
-        stopped: false,
-        ..description.clone()
-    }
+/// Returns whether a new description gives its node a new version. Every manager must count the same
+/// changes, also one that skips a field, so no field can be added here.
+fn changes_version(old: &NodeDescription, new: &NodeDescription) -> bool {
+    old.hostname != new.hostname
+        || old.address != new.address
+        || old.data_path != new.data_path
+        || old.os != new.os
+        || old.architecture != new.architecture
+        || old.engine_version != new.engine_version
+        || old.nano_cpus != new.nano_cpus
+        || old.memory != new.memory
+        || old.used_prefixes != new.used_prefixes
+        || old.certificate_expires != new.certificate_expires
 }
 
 fn last_manager(verb: &str, name: &str) -> Rejected {

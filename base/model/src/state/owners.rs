@@ -7,7 +7,7 @@ use crate::{
     Rejected,
     spec::{Access, Mount, SHARED_LABEL, ServiceSpec, VolumeScope},
     stack,
-    team::{GRANTED, OWNERS_LEVEL, Right},
+    team::GRANTED,
 };
 
 /// A service's mount of a named volume.
@@ -53,70 +53,7 @@ fn runs(spec: &ServiceSpec) -> bool {
     spec.mode.replicas() != Some(0)
 }
 
-/// Returns whether two services count as the old and the new name of one: they run the same program,
-/// and either write a volume at one target, which 0.4.0 refused, or have equal variables and targets.
-fn are_alike(one: &ServiceSpec, other: &ServiceSpec) -> bool {
-    let [stack, other_stack] = [one, other]
-        .map(|spec| stack::name(&spec.labels).filter(|_| spec.mode.replicas() == Some(1)));
-    let has_common_volume =
-        written_by_both(one, other).any(|name| target_of(one, name) == target_of(other, name));
-    let [targets, other_targets] =
-        [one, other].map(|spec| spec.container.mounts.iter().map(Mount::target));
-    let is_copy = one.container.env == other.container.env && targets.eq(other_targets);
-    stack.is_some()
-        && stack == other_stack
-        && one.container.has_program_of(&other.container)
-        && (has_common_volume || is_copy)
-}
-
-fn target_of<'a>(spec: &'a ServiceSpec, volume: &str) -> Option<&'a String> {
-    spec.container.mounts.iter().find_map(|mount| match mount {
-        Mount::Volume { name, target, .. } if name == volume => Some(target),
-        _ => None,
-    })
-}
-
-/// The services that may write a volume which they do not share on purpose.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum SecondWriters {
-    /// Before 0.4.0.
-    All,
-    /// In 0.4.0: all but those that differ only in their names.
-    Unlike,
-    None,
-}
-
 impl State {
-    /// Returns the level of the oldest release that a manager's setting `compatibility` names.
-    pub(super) fn asked_compatibility(&self) -> Option<crate::schema::Level> {
-        self.manager_nodes().filter_map(|node| node.description.compatibility).min()
-    }
-
-    /// A manager's setting `compatibility` overrides the origin of the cluster.
-    fn second_writers(&self) -> SecondWriters {
-        match (self.asked_compatibility(), self.cluster().map_or(0, |cluster| cluster.founded)) {
-            (Some(..=2), _) => SecondWriters::All,
-            (Some(3), _) | (None, ..=3) => SecondWriters::Unlike,
-            _ => SecondWriters::None,
-        }
-    }
-
-    /// Returns whether the cluster prevents every second writer that is not meant. Others only warn.
-    pub fn prevents_second_writers(&self) -> bool {
-        self.second_writers() == SecondWriters::None
-    }
-
-    /// Returns whether the cluster only warns if `spec` writes the data of `other` by accident.
-    pub fn tolerates_second_writer(&self, spec: &ServiceSpec, other: &ServiceSpec) -> bool {
-        match self.second_writers() {
-            SecondWriters::All => true,
-            SecondWriters::Unlike => {
-                self.service_named(&spec.name).is_some() || !are_alike(spec, other)
-            }
-            SecondWriters::None => false,
-        }
-    }
-
     /// Returns the stack for which a volume was created, as the nodes report it.
     pub fn volume_owner(&self, name: &str) -> Option<&str> {
         self.reported_owner(name).filter(|stack| !stack.is_empty())
@@ -158,9 +95,7 @@ impl State {
         for usage in usages(spec).filter(|_| self.grant().is_none()) {
             let is_new =
                 present.is_none_or(|present| usages(present).all(|old| old.name != usage.name));
-            let Some(owner) = self.other_claimant(&usage).filter(|_| is_new) else { continue };
-            let has_users = self.grants().any(|grant| grant.allows(Right::Read, Some(owner)));
-            if self.prevents_second_writers() || has_users {
+            if let Some(owner) = self.other_claimant(&usage).filter(|_| is_new) {
                 return Err(Rejected::Forbidden {
                     what: format!("volume {} cannot be used", usage.name),
                     why: format!("it belongs to the stack {owner}"),
@@ -181,8 +116,7 @@ impl State {
                 if before.is_some_and(|before| !before.is_rival_of(other)) {
                     continue;
                 }
-                let is_allowed = self.tolerates_second_writer(spec, other);
-                if runs(spec) && runs(other) && !before.is_some_and(runs) && !is_allowed {
+                if runs(spec) && runs(other) && !before.is_some_and(runs) {
                     return Err(Rejected::Forbidden {
                         what: format!(
                             "{} would write volume {volume} beside {}",
@@ -192,7 +126,7 @@ impl State {
                         hint: remedy(spec, other),
                     });
                 }
-                if !other.rivals.contains(&spec.name) && self.supports(OWNERS_LEVEL) {
+                if !other.rivals.contains(&spec.name) {
                     rivals.insert(other.name.clone());
                 }
             }

@@ -2,10 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::{Recorded, State};
-use crate::{
-    command::Outcome, id::RequestId, rejected::Rejected, request::Named, schema::Level, time::Time,
-};
+use super::{Recorded, Rule, State};
+use crate::{command::Outcome, id::RequestId, rejected::Rejected, request::Named, time::Time};
 
 /// Number of results from which old ones are dropped.
 const REQUESTS_MAX: usize = 4_096;
@@ -15,8 +13,6 @@ const RECENT_MAX: usize = 16 * REQUESTS_MAX;
 const RECENT: Duration = Duration::from_secs(120);
 /// Age at which a result is dropped even among the newer half.
 const REQUEST_KEPT: Duration = Duration::from_secs(600);
-/// Level from which recent results are kept.
-pub(super) const KEEPS_RECENT: Level = 4;
 
 impl State {
     /// Returns the result of an earlier write with this ID, if it is still kept.
@@ -40,12 +36,6 @@ impl State {
         })
     }
 
-    /// Returns whether the next result would push out a recent one, unless the level is raised.
-    pub(super) fn would_drop_recent(&self) -> bool {
-        let recent = self.requests.values().filter(|kept| self.now.since(kept.at) < RECENT);
-        self.requests.size() >= REQUESTS_MAX && recent.count() > self.requests.size() / 2
-    }
-
     pub(super) fn record(&mut self, named: Named, outcome: Outcome) {
         let size = self.requests.size();
         if size >= REQUESTS_MAX && size.is_multiple_of(REQUESTS_MAX) {
@@ -62,7 +52,7 @@ impl State {
         by_age.sort();
         let now = self.now;
         let half = by_age.len() / 2;
-        let keeps_recent = self.level >= KEEPS_RECENT && by_age.len() < RECENT_MAX;
+        let keeps_recent = self.follows(Rule::RecentResultsAreKept) && by_age.len() < RECENT_MAX;
         for (index, (at, request)) in by_age.into_iter().enumerate() {
             let is_spared = keeps_recent && now.since(at) < RECENT;
             if (index < half && !is_spared) || now.since(at) > REQUEST_KEPT {
@@ -81,8 +71,8 @@ mod tests {
     }
 
     /// Returns a state that has recorded `count` writes, one in each `interval` of milliseconds.
-    fn after_writes(level: Level, count: usize, interval: u64) -> State {
-        let mut state = State { level, ..State::default() };
+    fn after_writes(count: usize, interval: u64) -> State {
+        let mut state = State::default();
         for number in 0..count {
             state.now = Time(number as u64 * interval);
             state.record(id(number).into(), Outcome { results: Vec::new() });
@@ -92,18 +82,13 @@ mod tests {
 
     #[test]
     fn recent_results_outlast_a_burst_up_to_a_limit() {
-        assert!(after_writes(KEEPS_RECENT - 1, REQUESTS_MAX, 1).would_drop_recent());
-        assert!(after_writes(KEEPS_RECENT - 1, REQUESTS_MAX + 1, 1).recorded(&id(0)).is_none());
-        assert!(after_writes(KEEPS_RECENT, 3 * REQUESTS_MAX, 1).recorded(&id(0)).is_some());
-        let full = after_writes(KEEPS_RECENT, RECENT_MAX + 1, 1);
+        assert!(after_writes(3 * REQUESTS_MAX, 1).recorded(&id(0)).is_some());
+        let full = after_writes(RECENT_MAX + 1, 1);
         assert_eq!(full.requests.size(), RECENT_MAX / 2 + 1);
     }
 
     #[test]
     fn quiet_cluster_keeps_few_results() {
-        assert!(!after_writes(KEEPS_RECENT - 1, REQUESTS_MAX, 1_000).would_drop_recent());
-        assert!(
-            after_writes(KEEPS_RECENT, 3 * REQUESTS_MAX, 1_000).requests.size() <= REQUESTS_MAX
-        );
+        assert!(after_writes(3 * REQUESTS_MAX, 1_000).requests.size() <= REQUESTS_MAX);
     }
 }

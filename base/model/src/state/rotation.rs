@@ -2,19 +2,13 @@
 //!
 //! A content that is changed by hand gives a service a new spec, but leaves it in its release.
 
-use super::State;
+use super::{Rule, State};
 use crate::{
-    command::{Command, Proposal},
-    id::ServiceId,
     object::Service,
-    schema::Level,
     secret::{SecretKind, SecretUse, SecretVersion},
     spec::ServiceSpec,
     stack,
 };
-
-/// Level from which commands treat a rotation as this module does.
-pub(super) const ROTATIONS: Level = 4;
 
 /// Returns the number of files in which `present` has a later content than `released`, if their tasks
 /// differ in nothing else.
@@ -58,7 +52,7 @@ impl State {
     pub fn take_newest_secrets(&self, job: &mut ServiceSpec) {
         let stack = stack::name(&job.labels).unwrap_or_default();
         for usage in &mut job.container.secrets {
-            if self.level < ROTATIONS || !self.is_withheld(stack, usage) {
+            if !self.follows(Rule::RotationKeepsRelease) || !self.is_withheld(stack, usage) {
                 usage.version = usage.version.and_then(|old| Some(self.secret(old.id)?.newest()));
             }
         }
@@ -87,32 +81,6 @@ impl State {
         let failed = releases.iter().filter(|release| release.failed);
         let mut specs = failed.flat_map(|release| &release.services);
         specs.any(|spec| spec.name == service.name && has_version(spec, version))
-    }
-
-    /// Returns whether [`ROTATIONS`] may change the result of a proposal.
-    pub(super) fn meets_rotation(&self, proposal: &Proposal) -> bool {
-        let is_updating = |id: &ServiceId| self.service(*id).filter(|own| own.is_updating());
-        let was_rotated = |service: &Service| {
-            let mut versions = service.spec.container.secret_versions();
-            versions.any(|version| version.number > 1)
-        };
-        proposal.commands.iter().any(|command| match command {
-            Command::UpdateSecret { services, .. } => {
-                services.iter().any(|id| is_updating(id).is_some())
-            }
-            Command::UpdateService { id, .. } => {
-                is_updating(id).is_some_and(|own| was_rotated(own))
-            }
-            Command::RunJob { id, .. } => self.service(*id).is_some_and(|job| {
-                let stack = stack::name(&job.spec.labels).unwrap_or_default();
-                job.spec.container.secrets.iter().any(|usage| self.is_withheld(stack, usage))
-            }),
-            Command::RecordRelease { stack, restores: Some(_), .. } => {
-                let last = self.stack_releases(stack).last();
-                last.is_some_and(|last| last.objects != self.stack_objects(stack))
-            }
-            _ => false,
-        })
     }
 }
 

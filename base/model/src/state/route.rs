@@ -24,11 +24,6 @@ impl Node {
     /// Label that overrides whether the node serves routes.
     pub const EDGE_LABEL: &str = "weft.edge";
 
-    /// Returns whether the node's release knows `allow` and `basic-auth`.
-    pub fn restricts_routes(&self) -> bool {
-        crate::schema::level_of(&self.description.engine_version) >= 3
-    }
-
     /// Returns whether the node serves the routes, and so has the keys of their certificates.
     pub fn is_edge(&self) -> bool {
         let label = self.spec.labels.get(Self::EDGE_LABEL);
@@ -188,7 +183,7 @@ impl State {
                 let why = format!("service {name} publishes port {port}");
                 return Err(Rejected::Forbidden { what, why, hint });
             }
-            // Managers of 0.3.0 do not know `was_open`, and must come to the same result.
+            // Without `was_open`, which a manager may have skipped: all must come to the same result.
             let is_known =
                 |it: &Node| !it.description.closed || it.spec.labels.contains_key(Node::EDGE_LABEL);
             let mut edges =

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{State, expect_version, not_found, rotation::ROTATIONS};
+use super::{Rule, State, expect_version, not_found};
 use crate::{
     command::{Applied, UpdateKind},
     id::{SecretId, ServiceId},
@@ -179,7 +179,7 @@ impl State {
             self.services().flat_map(|service| service.previous.iter().chain([&service.spec]));
         // The slots that an update has not reached start again with the spec of their last task.
         let may_return = |task: &Task| {
-            self.level >= ROTATIONS
+            self.follows(Rule::RotationKeepsRelease)
                 && self.service(task.service).is_some_and(|own| own.is_updating())
         };
         let tasks = self.tasks().filter(|task| task.is_starting() || may_return(task));

@@ -2,11 +2,11 @@
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
-use super::{Referent, State, expect_version, not_found, runs};
+use super::{Referent, Rule, State, expect_version, not_found, runs};
 use crate::{
     command::{Applied, UpdateKind},
     id::{NetworkId, ServiceId},
-    object::{JobRuns, Service, Task, UpdateState, UpdateStatus},
+    object::{JobRuns, Service, UpdateState, UpdateStatus},
     rejected::Rejected,
     spec::{EndpointMode, Field, Invalid, ServiceSpec},
     task_state::Desired,
@@ -110,7 +110,8 @@ impl State {
         // Docker's client would take the old status for the result of this change.
         let is_rolled_back =
             |status: &mut UpdateStatus| status.state == UpdateState::RollbackCompleted;
-        if self.level >= Task::HANDOVER_LEVEL && !service.spec.differs_only_in_deployed(spec) {
+        if self.follows(Rule::ChangeClearsRollback) && !service.spec.differs_only_in_deployed(spec)
+        {
             next.update.take_if(is_rolled_back);
         }
         if replaces || kind == UpdateKind::Resume {
@@ -149,7 +150,7 @@ impl State {
             }
             Ok(())
         })?;
-        if status.completed.is_some() && self.level >= super::rotation::ROTATIONS {
+        if status.completed.is_some() && self.follows(Rule::RotationKeepsRelease) {
             self.drop_unused_contents();
         }
         Ok(applied)

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use super::{State, rotation::ROTATIONS};
+use super::{Rule, State};
 use crate::{
     command::Applied,
     object::{Service, StackRelease},
@@ -68,7 +68,9 @@ impl State {
         let services = self.stack_services(stack).map(|it| Arc::clone(&it.spec)).collect();
         let mut objects = self.stack_objects(stack);
         // A rollback keeps a secret that was changed by hand, so the next deployment must still warn.
-        if let Some(last) = all.last().filter(|_| restores.is_some() && self.level >= ROTATIONS) {
+        if let Some(last) =
+            all.last().filter(|_| restores.is_some() && self.follows(Rule::RotationKeepsRelease))
+        {
             for (key, version) in objects.iter_mut().filter(|(key, _)| key.starts_with("secret ")) {
                 *version = last.objects.get(key).copied().unwrap_or(*version);
             }
@@ -94,13 +96,13 @@ impl State {
     /// Marks the newest release as failed if it has the service's spec. The next update of the service would
     /// erase the trace of its rollback.
     pub(super) fn note_taken_back(&mut self, service: &Service, restored: &ServiceSpec) {
-        let leaves_release =
-            self.level >= ROTATIONS && !self.are_of_one_release(&service.spec, restored);
+        let leaves_release = self.follows(Rule::RotationKeepsRelease)
+            && !self.are_of_one_release(&service.spec, restored);
         let spec = if leaves_release { self.as_released(&service.spec) } else { &service.spec };
         let spec = &spec.clone();
         // Each deployment that has amended the update is a release with the same tasks.
         let may_be_amended =
-            service.release_on_trial().is_some() && self.level >= ServiceSpec::AMEND_LEVEL;
+            service.release_on_trial().is_some() && self.follows(Rule::AmendedReleasesFail);
         let count = if may_be_amended { StackRelease::KEPT } else { 1 };
         let all = stack::name(&spec.labels).and_then(|stack| self.stack_releases.get_mut(stack));
         for release in

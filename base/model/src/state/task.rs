@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::{State, not_found};
+use super::{Rule, State, not_found};
 use crate::{
     command::{Applied, NewAttachment, TaskReport},
     id::{NodeId, ServiceId, TaskId},
@@ -63,7 +63,7 @@ impl State {
             primary_check: service.spec.primary_check.clone(),
             keeps_files: service.spec.keeps_files(),
             inherits: None,
-            force_update: match self.level >= Task::HANDOVER_LEVEL {
+            force_update: match self.follows(Rule::TaskHasForceUpdate) {
                 true => service.spec.force_update,
                 false => 0,
             },
@@ -209,6 +209,12 @@ impl State {
             self.release(id);
         }
         Ok(Applied::of(id))
+    }
+
+    /// Returns whether the tasks of a service hand the connections to its VIPs over when they are
+    /// replaced.
+    pub fn hands_over(&self, service: &crate::Service) -> bool {
+        self.follows(Rule::VipsAreHandedOver) && !service.vips.is_empty()
     }
 
     /// Returns the time for the connections of a service's stopping tasks to end; `None` if they

@@ -596,26 +596,15 @@ fn demotion_must_keep_a_quorum() {
 fn managers_that_went_down_before_they_got_a_vote_can_be_demoted() {
     let mut state = started();
     let proposal = |commands| Proposal { request: None, now: Time(2), commands, note: None };
-    let newest = |id| {
-        let mut description = new_node(id, id + 1, Role::Manager).description;
-        description.engine_version = weft_model::schema::VERSION.to_owned();
-        Command::DescribeNode { id: node(id), description, raft_incarnation: None }
-    };
     for id in [1, 2] {
         let add = Command::AddNode { node: new_node(id, id + 1, Role::Manager), secret: [2; 16] };
         let (down, message) = (NodeState::Down, String::new());
         let down = Command::SetNodeState { id: node(id), state: down, message };
-        state.apply(2, &proposal(vec![add, newest(id), down])).into_result().unwrap();
+        state.apply(2, &proposal(vec![add, down])).into_result().unwrap();
     }
-    state.apply(3, &proposal(vec![newest(0)])).into_result().unwrap();
     let spec = NodeSpec { role: Role::Worker, ..NodeSpec::default() };
     let demote = proposal(vec![Command::UpdateNode { id: node(1), expect: None, spec }]);
-    state.attempt(&demote).unwrap();
-    // Managers of 0.1.0 refuse it, so it must not be applied at their level.
-    state.clone().apply(4, &demote).into_result().unwrap_err();
-    let raise = state.raise_for(&demote).unwrap().unwrap();
-    state.apply(4, &proposal(vec![raise])).into_result().unwrap();
-    state.apply(5, &demote).into_result().unwrap();
+    state.apply(3, &demote).into_result().unwrap();
 }
 
 #[test]

@@ -9,7 +9,7 @@ use weft_model::{
     spec::Role,
 };
 
-use crate::support::{apply_at, cluster_of, node_id, proposal, running};
+use crate::support::{apply_at, cluster_of, node_id, running};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
@@ -32,8 +32,7 @@ fn issue_twice(state: &mut State) {
             uses: None,
         };
         for command in [Command::NoteClient { certificate }, Command::MintToken { token }] {
-            let raise = state.raise_for(&proposal(now, command.clone())).unwrap();
-            raise.into_iter().chain([command]).for_each(|it| apply_at(state, now, it).unwrap());
+            apply_at(state, now, command).unwrap();
         }
     }
 }
@@ -48,12 +47,4 @@ fn a_clock_that_was_ahead_deletes_no_revocation_and_no_token() {
     assert_eq!(state.now(), right);
     assert!(state.client("7").is_some());
     assert_eq!(state.role_of_token(&[7; 16]), Ok(Role::Worker));
-}
-
-#[test]
-fn a_cluster_with_an_older_node_applies_entries_as_that_does() {
-    let mut state = cluster_of([(node_id(1), running(1, "0.3.0"))]);
-    let right = state.now();
-    issue_twice(&mut state);
-    assert_eq!((state.rewind_to(right), state.client("7")), (None, None));
 }

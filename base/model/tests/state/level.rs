@@ -3,161 +3,122 @@
 use std::sync::Arc;
 
 use weft_model::{
-    Command, Proposal, ServiceId, State, Time,
-    object::{ClusterSpec, NodeDescription, SecretKey},
-    schema::{self, LEVEL, VERSION, level_of, release},
-    spec::{ContainerSpec, ServiceSpec},
+    Cluster, Command, Proposal, ServiceId, State, Time,
+    command::{Force, NewNode},
+    fixtures,
+    schema::{LEVEL, Level, PREVIOUS, release},
+    spec::{ContainerSpec, NodeSpec, Role, ServiceSpec},
 };
 
 use crate::support::{apply, cluster_of, node_id, proposal, running};
 
-/// Returns a cluster of two nodes, the second of which runs `version`.
-fn with(version: &str) -> State {
-    cluster_of([(node_id(1), running(1, VERSION)), (node_id(2), running(2, version))])
+const OLDER: Level = PREVIOUS - 1;
+
+/// Returns a cluster at `level`, with a manager and workers that run the releases of these levels.
+fn with(level: Level, nodes: &[Level]) -> State {
+    let (mut state, cluster) =
+        (State::default(), Cluster { founded: level, ..fixtures::cluster() });
+    for (number, level) in (1..).zip(nodes) {
+        let role = if number == 1 { Role::Manager } else { Role::Worker };
+        let node = NewNode {
+            id: node_id(number),
+            spec: NodeSpec { role, ..Default::default() },
+            description: running(number, &release(*level)),
+        };
+        let command = match role {
+            Role::Manager => Command::CreateCluster { cluster: cluster.clone().into(), node },
+            Role::Worker => Command::AddNode { node, secret: cluster.tokens.worker },
+        };
+        apply(&mut state, command).unwrap();
+    }
+    state
 }
 
-fn create(change: impl FnOnce(&mut ContainerSpec)) -> Proposal {
-    let mut spec = ServiceSpec::replicated("web", 1, ContainerSpec::new("rootfs:/srv", &["sh"]));
-    change(&mut spec.container);
+fn describe(number: u8, level: Level) -> Command {
+    let description = running(number, &release(level));
+    Command::DescribeNode { id: node_id(number), description, raft_incarnation: None }
+}
+
+fn create() -> Proposal {
+    let spec = ServiceSpec::replicated("web", 1, ContainerSpec::new("rootfs:/srv", &["sh"]));
     let id = ServiceId::from_bytes([1; 32]);
     let create = Command::CreateService { id, spec: Arc::new(spec), vips: Default::default() };
     proposal(Time(2), create)
 }
 
 #[test]
-fn versions_have_levels() {
-    assert_eq!([level_of("0.1.0"), level_of(VERSION), level_of("99.0.0")], [0, LEVEL, LEVEL]);
-    assert_eq!([level_of(""), level_of("0.1"), level_of("0.1.7-rc1")], [0, 0, 0]);
-    assert_eq!([release(0), release(LEVEL)], ["0.1.0", VERSION]);
+fn new_cluster_starts_at_the_newest_level() {
+    let state = cluster_of([(node_id(1), fixtures::description(1))]);
+    assert_eq!((state.level(), state.due_level_change()), (LEVEL, None));
 }
 
 #[test]
-fn feature_requires_support_on_all_nodes_and_then_excludes_older_ones() {
-    let old = with("0.1.0");
-    // Features of 0.1.0 are encoded as in that release, and require nothing.
-    assert_eq!(schema::needs(&create(|_| {})), None);
-    assert_eq!(old.raise_for(&create(|_| {})), Ok(None));
-    let refused = old.raise_for(&create(|spec| spec.host_network = true)).unwrap_err().to_string();
-    assert_eq!(refused, "host network needs Weft 0.2.0 on every node: n2 runs 0.1.0");
-
-    let mut state = with(VERSION);
-    let raise = state.raise_for(&create(|spec| spec.host_network = true)).unwrap();
-    assert_eq!(raise, Some(Command::RaiseLevel { level: 1 }));
-    apply(&mut state, raise.unwrap()).unwrap();
-    assert_eq!(state.raise_for(&create(|spec| spec.host_network = true)), Ok(None));
-    let description = running(2, "0.1.0");
-    let back = Command::DescribeNode { id: node_id(2), description, raft_incarnation: None };
-    let refused = apply(&mut state, back).unwrap_err().to_string();
-    assert!(refused.contains("it runs Weft 0.1.0"), "{refused}");
-}
-
-#[test]
-fn autolock_requires_support_on_all_nodes() {
-    let spec = ClusterSpec { autolock: Some(SecretKey([7; 32])), ..ClusterSpec::default() };
-    let update = Command::UpdateCluster { expect: None, spec };
-    let proposal = proposal(Time(2), update);
-    let refused = with("0.1.0").raise_for(&proposal).unwrap_err().to_string();
-    assert_eq!(refused, "autolock needs Weft 0.2.0 on every node: n2 runs 0.1.0");
-    assert_eq!(with(VERSION).raise_for(&proposal), Ok(Some(Command::RaiseLevel { level: 1 })));
-}
-
-#[test]
-fn grant_of_a_port_of_the_nodes_requires_support_on_all_nodes() {
-    use weft_model::team::{Grant, User};
-
-    let put = |name: &str| {
-        let grant = Grant { uses: [name.to_owned()].into(), ..Grant::default() };
-        let user = User {
-            id: "1".to_owned(),
-            name: "ci".to_owned(),
-            created: Time(1),
-            grant: Some(Arc::new(grant)),
-            token: None,
-            login: None,
-        };
-        proposal(Time(2), Command::PutUser { user: Arc::new(user) })
-    };
-    assert!(with("0.4.0").raise_for(&put("network/web")).is_ok());
-    let refused = with("0.4.0").raise_for(&put("host/443")).unwrap_err().to_string();
-    assert!(refused.starts_with("a grant of a port of the nodes needs Weft 0.5.0"), "{refused}");
-}
-
-#[test]
-fn constraint_on_engine_labels_requires_support_on_all_nodes() {
-    let mut proposal = create(|_| {});
-    let Command::CreateService { spec, .. } = &mut proposal.commands[0] else { unreachable!() };
-    Arc::make_mut(spec).placement.constraints.push("engine.labels.disk==ssd".parse().unwrap());
-    let refused = with("0.2.0").raise_for(&proposal).unwrap_err().to_string();
-    assert!(refused.starts_with("a constraint on engine.labels needs Weft 0.3.0"), "{refused}");
-    assert_eq!(with(VERSION).raise_for(&proposal), Ok(Some(Command::RaiseLevel { level: 2 })));
-}
-
-#[test]
-fn affinity_and_schedules_require_support_on_all_nodes() {
-    for what in ["a constraint on a service", "schedule"] {
-        let mut proposal = create(|_| {});
-        let Command::CreateService { spec, .. } = &mut proposal.commands[0] else { unreachable!() };
-        let spec = Arc::make_mut(spec);
-        match what {
-            "schedule" => spec.schedule = Some(weft_model::spec::Schedule::new("@daily", "")),
-            _ => spec.placement.constraints.push("service!=db".parse().unwrap()),
-        }
-        let refused = with("0.2.0").raise_for(&proposal).unwrap_err().to_string();
-        assert!(refused.starts_with(&format!("{what} needs Weft 0.3.0")), "{refused}");
+fn level_rises_as_far_as_the_nodes_allow() {
+    let (raise, migrate) =
+        (Command::RaiseLevel { level: PREVIOUS }, Command::Migrate { level: LEVEL });
+    for (level, nodes, due) in [
+        (0, [LEVEL, PREVIOUS], Some(&raise)),
+        (0, [PREVIOUS, LEVEL], Some(&raise)),
+        (0, [LEVEL, LEVEL], Some(&migrate)),
+        (0, [LEVEL, OLDER], Some(&migrate)),
+        (0, [OLDER, LEVEL], None),
+        (0, [PREVIOUS, OLDER], None),
+        (PREVIOUS, [LEVEL, PREVIOUS], None),
+        (PREVIOUS, [PREVIOUS, LEVEL], None),
+        (PREVIOUS, [LEVEL, LEVEL], Some(&migrate)),
+    ] {
+        let mut state = with(level, &nodes);
+        assert_eq!(state.due_level_change().as_ref(), due, "{level} {nodes:?}");
+        let is_migrated = apply(&mut state, migrate.clone()).is_ok();
+        assert_eq!(is_migrated, due == Some(&migrate), "{level} {nodes:?}");
     }
 }
 
 #[test]
-fn new_fields_in_a_node_description_require_no_level() {
-    let state = with("0.1.0");
-    let description =
-        NodeDescription { machine: "m".to_owned(), no_ipv6: true, ..running(1, VERSION) };
-    let describe = Command::DescribeNode { id: node_id(1), description, raft_incarnation: None };
-    let proposal = proposal(Time(2), describe);
-    assert_eq!(state.raise_for(&proposal), Ok(None));
+fn what_is_new_waits_for_the_last_node() {
+    let state = with(PREVIOUS, &[LEVEL, PREVIOUS]);
+    assert_eq!(state.check_understood(&create()), Ok(()));
+    let new = proposal(Time(2), Command::Migrate { level: LEVEL });
+    let (next, previous) = (release(LEVEL), release(PREVIOUS));
+    assert_eq!(
+        state.check_understood(&new).unwrap_err().to_string(),
+        format!("Migrate needs Weft {next} on every node: n2 runs {previous}")
+    );
 }
 
 #[test]
-fn a_transaction_needs_the_new_level_and_applies_all_or_nothing() {
-    let mut proposal = create(|_| {});
+fn cluster_with_a_node_that_is_too_old_changes_only_its_members() {
+    let mut state = with(0, &[LEVEL, PREVIOUS, OLDER]);
+    let refused = state.check_understood(&create()).unwrap_err().to_string();
+    assert!(refused.ends_with(&format!("on every node: n3 runs {}", release(OLDER))), "{refused}");
+    assert!(state.check_takes_part(&running(3, &release(OLDER))).is_err());
+    assert_eq!(state.check_takes_part(&running(2, &release(PREVIOUS))), Ok(()));
+
+    let remove = Command::RemoveNode { id: node_id(3), force: Force::Yes };
+    assert_eq!(state.check_understood(&proposal(Time(2), remove.clone())), Ok(()));
+    apply(&mut state, remove).unwrap();
+    assert_eq!(state.check_understood(&create()), Ok(()));
+}
+
+#[test]
+fn migrated_cluster_takes_no_older_node_but_keeps_its_record() {
+    let mut state = with(0, &[LEVEL, LEVEL, OLDER]);
+    apply(&mut state, Command::Migrate { level: LEVEL }).unwrap();
+    let refused = apply(&mut state, describe(2, PREVIOUS)).unwrap_err().to_string();
+    assert!(refused.contains(&format!("it runs Weft {}", release(PREVIOUS))), "{refused}");
+    assert!(state.check_takes_part(&running(3, &release(OLDER))).is_err());
+    apply(&mut state, describe(3, OLDER)).unwrap();
+    apply(&mut state, describe(3, LEVEL)).unwrap();
+}
+
+#[test]
+fn a_transaction_applies_all_or_nothing() {
+    let mut proposal = create();
     proposal.commands.insert(0, Command::Transaction);
-    assert!(with("0.1.0").raise_for(&proposal).is_err());
-    let (mut state, mut rejected) = (with(VERSION), proposal.clone());
+    let (mut state, mut rejected) = (with(LEVEL, &[LEVEL]), proposal.clone());
     rejected.commands.push(Command::RemoveService { id: ServiceId::from_bytes([2; 32]) });
     assert!(state.apply(3, &rejected).results.iter().all(Result::is_err));
     assert_eq!(state.services().count(), 0);
     state.apply(4, &proposal).into_result().unwrap();
     assert_eq!(state.services().count(), 1);
-}
-
-#[test]
-fn secret_does_not_hide_a_newer_feature_in_the_same_proposal() {
-    use weft_model::secret::{SecretKind, SecretSpec};
-    let spec = SecretSpec {
-        kind: SecretKind::Secret,
-        name: "key".into(),
-        labels: [].into(),
-        template: false,
-    };
-    let id = weft_model::SecretId::from_bytes([1; 32]);
-    let commands = vec![
-        Command::CreateSecret { id, spec, data: vec![1].into() },
-        Command::UnbindVolume { name: "data".into(), forget: [].into() },
-    ];
-    assert!(with("0.2.0").raise_for(&Proposal { commands, ..Proposal::default() }).is_err());
-}
-
-#[test]
-fn public_address_needs_all_nodes_although_descriptions_do_not() {
-    let plain = running(1, VERSION);
-    let private = Some(running(9, VERSION).announced());
-    let describe = |description| {
-        let id = node_id(1);
-        proposal(Time(2), Command::DescribeNode { id, description, raft_incarnation: None })
-    };
-    let public = describe(NodeDescription { private, ..plain.clone() });
-    assert!(matches!(with("0.2.0").raise_for(&describe(plain)), Ok(None)));
-    let refused = with("0.2.0").raise_for(&public).unwrap_err().to_string();
-    assert!(refused.contains("a public address needs Weft"), "{refused}");
-    assert!(matches!(with(VERSION).raise_for(&public), Ok(Some(Command::RaiseLevel { level: 2 }))));
 }

@@ -12,10 +12,10 @@ use weft_model::{
     spec::{NodeSpec, Role},
 };
 
-use crate::support::{apply, node_id, proposal, running};
+use crate::support::{apply, node_id, running};
 
 /// Returns a cluster of three nodes, the first a manager, with certificates of the first root.
-fn cluster(version: &str) -> State {
+fn cluster() -> State {
     let mut state = State::default();
     let mut cluster = weft_model::fixtures::cluster();
     cluster.root_certificate = "root 0".into();
@@ -26,7 +26,7 @@ fn cluster(version: &str) -> State {
     let create = Command::CreateCluster { cluster: Box::new(cluster), node };
     apply(&mut state, create).unwrap();
     for number in [2, 3] {
-        let (id, description) = (node_id(number), running(number, version));
+        let (id, description) = (node_id(number), running(number, VERSION));
         let node = NewNode { id, spec: Default::default(), description };
         apply(&mut state, Command::AddNode { node, secret }).unwrap();
     }
@@ -85,7 +85,7 @@ fn waits_for(state: &State, root: &str) -> Vec<String> {
 
 #[test]
 fn rotation_waits_for_all_nodes() {
-    let mut state = cluster(VERSION);
+    let mut state = cluster();
     assert_eq!(roots_of(&state), None);
     let token = ExtraToken { secret: [9; 16], role: Role::Worker, expires: None, uses: None };
     apply(&mut state, Command::MintToken { token }).unwrap();
@@ -119,7 +119,7 @@ fn rotation_waits_for_all_nodes() {
 
 #[test]
 fn rotation_waits_for_unreachable_nodes_but_not_for_those_that_left() {
-    let mut state = cluster(VERSION);
+    let mut state = cluster();
     apply(&mut state, Command::NodeCleared { id: node_id(3) }).unwrap();
     apply(&mut state, rotate(to_root("1", "0"))).unwrap();
     has_certificate_of(&mut state, 1, "1");
@@ -132,7 +132,7 @@ fn rotation_waits_for_unreachable_nodes_but_not_for_those_that_left() {
 
 #[test]
 fn new_rotation_replaces_the_previous_one() {
-    let mut state = cluster(VERSION);
+    let mut state = cluster();
     apply(&mut state, rotate(to_root("1", "0"))).unwrap();
     (1..=3).for_each(|number| has_certificate_of(&mut state, number, "1"));
     apply(&mut state, rotate(to_root("2", "0"))).unwrap();
@@ -148,7 +148,7 @@ fn new_rotation_replaces_the_previous_one() {
 
 #[test]
 fn rotation_revokes_old_client_certificates_and_can_wait_for_clients() {
-    let mut state = cluster(VERSION);
+    let mut state = cluster();
     let note = |serial: &str, name: &str| Command::NoteClient {
         certificate: ClientCertificate {
             serial: serial.into(),
@@ -176,16 +176,4 @@ fn rotation_revokes_old_client_certificates_and_can_wait_for_clients() {
     apply(&mut state, finish("1")).unwrap();
     let revoked = |serial| state.client(serial).unwrap().revoked.is_some();
     assert_eq!(["a", "b", "c"].map(revoked), [true, true, false]);
-}
-
-#[test]
-fn rotation_requires_support_on_all_nodes() {
-    let old = cluster("0.1.0");
-    let proposal = |command| proposal(Time(1), command);
-    let refused = old.raise_for(&proposal(rotate(to_root("1", "0")))).unwrap_err().to_string();
-    let wanted = "a rotation of the root certificate needs Weft 0.2.0 on every node: \
-                  n2 runs 0.1.0, n3 runs 0.1.0";
-    assert_eq!(refused, wanted);
-    let raise = cluster(VERSION).raise_for(&proposal(rotate(to_root("1", "0")))).unwrap();
-    assert_eq!(raise, Some(Command::RaiseLevel { level: 1 }));
 }

@@ -428,7 +428,7 @@ proptest! {
 }
 
 #[test]
-fn relays_exist_only_with_a_closed_node_and_when_all_nodes_support_them() {
+fn relays_exist_only_with_a_closed_node() {
     let mut world = World::new();
     world.network("true").unwrap();
     (1..=3).for_each(|node| world.say(node, [(1, key(node, 1, 0))]));
@@ -440,10 +440,9 @@ fn relays_exist_only_with_a_closed_node_and_when_all_nodes_support_them() {
         let nodes = own.relaying.as_ref()?.nodes.values();
         Some(Vec::from_iter(nodes.map(|it| (it.number, it.is_relay, it.is_closed))))
     };
-    let mut describe = |node, version: &str, closed| {
+    let mut describe = |node, closed| {
         let mut description = description(node);
         (description.closed, description.no_vxlan) = (closed, closed);
-        description.engine_version = version.to_owned();
         let before = world.state.clone();
         world.done(Command::DescribeNode { id: id(node), description, raft_incarnation: None });
         let concerned = before.concerned(&world.state);
@@ -453,12 +452,10 @@ fn relays_exist_only_with_a_closed_node_and_when_all_nodes_support_them() {
         }
         after
     };
-    assert_eq!(describe(1, "0.3.0", false), [None, None, None]);
-    assert_eq!(describe(2, "0.2.0", false), [None, None, None]);
-    assert_eq!(describe(3, "0.3.0", true), [None, None, None]);
-    let [relay, open, closed] = describe(2, "0.3.0", false).map(Option::unwrap);
+    assert_eq!(describe(1, false), [None, None, None]);
+    let [relay, open, closed] = describe(3, true).map(Option::unwrap);
     assert_eq!(relay, [(2, false, false), (3, false, true)]);
     assert_eq!(open, [(1, true, false), (3, false, true)]);
     assert_eq!(closed, [(1, true, false), (2, false, false)]);
-    assert_eq!(describe(3, "0.3.0", false), [None, None, None]);
+    assert_eq!(describe(3, false), [None, None, None]);
 }

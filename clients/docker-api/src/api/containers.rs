@@ -13,7 +13,6 @@ use weft_docker_types::json::{
     process::signal_name,
 };
 use weft_operations::containers::{Selection, details};
-use weft_proto::compatibility::{Former, host_keeps};
 use weft_proto::v1;
 
 use super::sizes::Sizes;
@@ -85,11 +84,8 @@ pub async fn inspect(call: &Call, name: &str) -> Reply {
     }
     // In Docker, these are null unless they were set.
     let host = &mut shown.host_config;
-    if !host_keeps(Former::DockerValues) {
-        host.init =
-            host.init.filter(|_| container.spec.iter().any(|it| it.init || it.init_declined));
-        host.limits.pids_limit = host.limits.pids_limit.filter(|limit| *limit != 0);
-    }
+    host.init = host.init.filter(|_| container.spec.iter().any(|it| it.init || it.init_declined));
+    host.limits.pids_limit = host.limits.pids_limit.filter(|limit| *limit != 0);
     for (network, endpoint) in &mut shown.network_settings.networks.0 {
         if !matches!(network.as_str(), "bridge" | "host" | "none") {
             endpoint.aliases = aliases(&container, network);

@@ -46,7 +46,7 @@ fn is_unused(network: &Network) -> bool {
 }
 
 fn format(network: &v1::Network, verbose: bool) -> Network {
-    let mut shown = Network::new(network, &[], verbose);
+    let mut shown = Network::new(network, verbose);
     if shown.scope == "cluster" {
         shown.scope = "swarm".into();
         if let Some(options) = &mut shown.ipam.options
@@ -170,7 +170,7 @@ pub async fn remove(call: &Call, name: &str) -> Reply {
         }
     })?;
     if is_ingress {
-        // As in Swarm, it stays removed. Nodes of older releases cannot store that.
+        // As in Swarm, it stays removed.
         let manual_ingress = Some(true);
         let kept = change!(call, cluster.update(UpdateClusterRequest { manual_ingress }));
         if let Err(status) = kept.await {

@@ -11,7 +11,6 @@ use weft_docker_types::json::{
     version::{Component, Details, Version},
 };
 use weft_image::platform::Platform;
-use weft_proto::compatibility::{Former, host_keeps};
 use weft_proto::v1;
 
 use crate::{
@@ -26,7 +25,7 @@ const PING_TIME: Duration = Duration::from_secs(1);
 /// Returns the version for clients, which compare it with the oldest Docker that they support: the
 /// release of Docker with this API version, and Weft's own as build metadata.
 fn engine_version(weft: &str) -> String {
-    if host_keeps(Former::DockerValues) { weft.to_owned() } else { format!("25.0.0+weft.{weft}") }
+    format!("25.0.0+weft.{weft}")
 }
 
 pub async fn ping(call: &Call) -> Reply {

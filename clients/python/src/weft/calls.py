@@ -14,7 +14,7 @@ from .channels import CLUSTER_WIDE, Channels
 FIRST_PAUSE = 0.05
 MAX_PAUSE = 1.0
 # The schema of this package: an update keeps the fields of later releases.
-SCHEMA_LEVEL = 4
+SCHEMA_LEVEL = 5
 #: After one of these calls, the host is in another cluster or in none.
 MEMBERSHIP = tuple(f"/weft.v1.ClusterService/{name}" for name in ("Init", "Join", "Leave", "Restore"))
 

@@ -94,7 +94,6 @@ def _find_user(given: str | None, hosts: Sequence[str]) -> UserKey | None:
     text = os.environ.get("WEFT_KEY")
     if text == "" and applies:
         warnings.warn("WEFT_KEY is empty, so the client uses other credentials", stacklevel=3)
-    # This is no error, because programs that were written for 0.4.0 rely on these variables.
     if text and not applies and not has_arguments:
         variable = "WEFT_HOST" if hosts else "WEFT_CONTEXT"
         warnings.warn(f"WEFT_KEY is ignored, because {variable} is set", stacklevel=3)

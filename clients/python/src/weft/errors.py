@@ -86,7 +86,6 @@ def from_rpc(failure: grpc.RpcError, request_id: str = "") -> CallError:
     call = cast(grpc.Call, failure)
     info, bad = error_details_pb2.ErrorInfo(reason=call.code().name), error_details_pb2.BadRequest()
     trailers = {key: value for key, value in call.trailing_metadata() or () if isinstance(value, bytes)}
-    # grpc_status would refuse the details of 0.2.0, which may lack their copy of the message.
     for detail in status_pb2.Status.FromString(trailers.get("grpc-status-details-bin", b"")).details:
         for known in (info, bad):
             detail.Unpack(known)

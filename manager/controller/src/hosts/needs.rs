@@ -15,7 +15,7 @@ pub(super) fn names_node(service: &Service) -> bool {
 /// Returns whether a service is of a kind that can be bound.
 pub(super) fn is_eligible(service: &Service) -> bool {
     let spec = &service.spec;
-    (spec.in_project || spec.labels.contains_key(stack::HOST))
+    spec.in_project
         && spec.mode.replicas().is_some()
         && !spec.container.is_confined()
         && spec.container.one_off.is_none()

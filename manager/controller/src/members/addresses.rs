@@ -7,7 +7,6 @@ use std::net::IpAddr;
 
 use weft_model::{AttachmentId, Command, NetworkId, Service, State, Task, command::NewAttachment};
 
-use super::LEVEL;
 use crate::{
     draft::Draft,
     ids::IdSource,
@@ -57,17 +56,10 @@ pub(crate) fn take_over(draft: &mut Draft, task: &Task, ids: &mut dyn IdSource) 
 
 /// Records the addresses with which the members of a service start or run.
 pub(crate) fn keep(draft: &mut Draft, service: &Service) {
-    if !service.has_members()
-        || service.spec.mode.replicas().is_none()
-        || !draft.state().supports(LEVEL)
-    {
+    if !service.has_members() || service.spec.mode.replicas().is_none() {
         return;
     }
     let state = draft.state().clone();
-    // The first record closes the way back to 0.4.0, which an upgrade alone must not do.
-    if state.level() < LEVEL && !state.tasks_of(service.id).any(|task| task.is_starting()) {
-        return;
-    }
     let running = || {
         state
             .tasks_of(service.id)

@@ -6,7 +6,6 @@ use weft_model::{
     Command, NodeId, Service, ServiceId, TaskState,
     command::{Force, UpdateKind},
     object::{CopyStatus, NodeState},
-    schema,
     spec::{Access, Availability, Mode, Mount, ServiceSpec},
 };
 
@@ -17,7 +16,7 @@ use super::{
 use crate::{
     fixtures::node_id,
     standing::is_away,
-    volumes::{apart, forks, has_started, notices, own_copies, writers},
+    volumes::{apart, forks, has_started, own_copies, writers},
 };
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -78,7 +77,6 @@ fn create(world: &mut World, kind: Kind, member: u8) {
 /// Returns a cluster of three nodes in which s1 has written on n1, and s2 on n2.
 fn members(kind: Kind) -> World {
     let mut world = world(3);
-    world.describe(1, |node| node.compatibility = Some(schema::LEVEL));
     let order = if kind == Kind::BoundVolume(2) { [2, 1] } else { [1, 2] };
     for member in order {
         toggle_label(&mut world, member, member);
@@ -229,11 +227,23 @@ fn no_three_steps_put_one_member_on_the_data_of_the_other() {
     }
 }
 
+/// Gives s2 the constraint of s1 without the checks of the API, as a stored state may have it.
+fn copy_constraint(world: &mut World) {
+    store(world, 2, |spec| constrain(spec, 1));
+}
+
+fn store(world: &mut World, member: u8, change: impl FnOnce(&mut ServiceSpec)) {
+    let mut spec = ServiceSpec::clone(&service(world, member).spec);
+    change(&mut spec);
+    let (id, spec, kind) = (id(member), Arc::new(spec), UpdateKind::Update);
+    world.apply(Command::UpdateService { id, expect: None, spec, vips: [].into(), kind });
+}
+
 #[test]
-fn some_steps_do_so_in_an_upgraded_cluster() {
+fn the_search_finds_members_that_are_together() {
     for kind in KINDS {
         let mut world = members(kind);
-        world.describe(1, |node| node.compatibility = Some(3));
+        copy_constraint(&mut world);
         assert!(steps_that_join(&world, kind, 2).is_some(), "{kind:?}");
     }
 }
@@ -252,19 +262,6 @@ fn member_waits_with_a_reason_until_its_label_is_corrected() {
     toggle_label(&mut world, 2, 3);
     world.finish();
     assert_eq!(nodes(&world), [Some(node_id(1)), Some(node_id(3))]);
-}
-
-#[test]
-fn upgraded_cluster_lets_members_meet_and_names_them() {
-    let mut world = members(Kind::Path);
-    world.describe(1, |node| node.compatibility = Some(3));
-    let hazards = |world: &World| -> Vec<String> {
-        let all = world.state.services().flat_map(|service| apart::hazards(&world.state, service));
-        all.map(|hazard| hazard.reason).collect()
-    };
-    assert!(hazards(&world).is_empty());
-    move_second_label(&mut world, 1);
-    assert_eq!(hazards(&world), ["s2 has left its own node, and writes /srv/data on n1 beside s1"]);
 }
 
 #[test]
@@ -294,7 +291,6 @@ fn new_member_avoids_the_path_that_the_other_needs() {
 fn services_that_began_on_one_node_stay_together() {
     for kind in KINDS {
         let mut world = world(2);
-        world.describe(1, |node| node.compatibility = Some(schema::LEVEL));
         for member in [1, 2] {
             toggle_label(&mut world, member, 1);
             create(&mut world, kind, member);
@@ -328,15 +324,10 @@ fn member_without_replicas_cannot_take_the_constraint_of_the_other() {
 }
 
 #[test]
-fn upgraded_cluster_warns_of_a_copied_constraint() {
+fn stored_copy_of_a_constraint_is_a_hazard() {
     let mut world = members(Kind::Path);
-    world.describe(1, |node| node.compatibility = Some(3));
-    assert!(notices::of_service(&world.state, service(&world, 2)).is_empty());
-    assert!(update(&mut world, 2, |spec| constrain(spec, 1)));
-    assert_eq!(
-        notices::of_service(&world.state, service(&world, 2)),
-        ["s2 and s1 run the same program on /srv/data, and both write it"]
-    );
+    assert!(apart::hazards(&world.state, service(&world, 2)).is_empty());
+    copy_constraint(&mut world);
     world.finish();
     assert_eq!(apart::hazards(&world.state, service(&world, 2)).len(), 1);
 }
@@ -344,7 +335,6 @@ fn upgraded_cluster_warns_of_a_copied_constraint() {
 #[test]
 fn constraints_that_pin_nothing_make_no_members() {
     let mut world = world(2);
-    world.describe(1, |node| node.compatibility = Some(schema::LEVEL));
     for member in [1, 2] {
         create(&mut world, Kind::Path, member);
         let elsewhere = format!("node.hostname!=n{member}").parse().unwrap();
@@ -406,7 +396,6 @@ fn later_copy_of_another_member_stops_no_task() {
 #[test]
 fn services_that_a_label_has_parted_may_meet_again() {
     let mut world = world(2);
-    world.describe(1, |node| node.compatibility = Some(schema::LEVEL));
     for member in [1, 2] {
         toggle_label(&mut world, member, 1);
         create(&mut world, Kind::Path, member);
@@ -492,10 +481,8 @@ fn copy_of_a_stopped_member_is_needed_until_its_new_node_has_one() {
 #[test]
 fn update_that_pins_a_member_can_be_rolled_back() {
     let mut world = members(Kind::Path);
-    world.describe(1, |node| node.compatibility = Some(3));
-    assert!(update(&mut world, 2, |spec| spec.placement.constraints.clear()));
+    store(&mut world, 2, |spec| spec.placement.constraints.clear());
     world.finish();
-    world.describe(1, |node| node.compatibility = Some(schema::LEVEL));
     assert!(update(&mut world, 2, |spec| constrain(spec, 2)));
     assert!(update(&mut world, 2, |spec| spec.placement.constraints.clear()));
 }

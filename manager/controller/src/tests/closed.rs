@@ -78,17 +78,8 @@ fn new_and_waiting_tasks_get_the_encrypted_ingress_network() {
 }
 
 #[test]
-fn ports_stay_plain_in_host_mode_and_beside_an_earlier_release() {
+fn ports_stay_plain_in_host_mode() {
     let mut world = world();
-    world.describe(1, |it| it.engine_version = "0.2.0".to_owned());
-    world.web(2, |spec| {
-        only_published(spec);
-        spec.placement.max_replicas_per_node = 1;
-    });
-    world.settle();
-    assert!(world.live()[1].stuck.as_ref().unwrap().hint.contains("--encrypt-overlays"));
-
-    let mut world = self::world();
     world.web(2, |spec| {
         only_published(spec);
         spec.ports[0].mode = PublishMode::Host;

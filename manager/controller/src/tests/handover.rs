@@ -78,17 +78,6 @@ fn an_outdated_successor_is_stopped_and_ends_before_the_next_is_created() {
 }
 
 #[test]
-fn nodes_of_an_earlier_release_lose_one_task_at_a_time() {
-    let mut world = World::new(1, "10.0.0.0/24");
-    world.describe(1, |it| it.engine_version = "0.2.0".to_owned());
-    world.web(2, |_| {});
-    world.settle();
-    world.update(release);
-    world.run_controllers();
-    assert_eq!(world.outline(), "2:old@n1");
-}
-
-#[test]
 fn an_exit_with_0_fails_an_update_unless_the_program_is_meant_to_end() {
     use RestartCondition::{Any, OnFailure};
     use UpdateOrder::{StartFirst, StopFirst};

@@ -88,15 +88,3 @@ fn service_that_has_moved_outside_of_its_project_restarts_where_it_is() {
     world.finish();
     assert_eq!(world.outline(), "1:new@n2");
 }
-
-#[test]
-fn task_of_a_project_of_0_4_records_no_binding() {
-    let world = World::running(2, 1, |spec| {
-        mounting("/srv/db")(spec);
-        spec.in_project = false;
-        spec.labels.insert(stack::HOST.into(), "n2".into());
-        spec.placement.constraints.extend("node.hostname==n2".parse());
-    });
-    assert_eq!(world.running_on(2), 1);
-    assert_eq!(world.state.host_bindings().count(), 0);
-}

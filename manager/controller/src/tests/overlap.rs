@@ -64,15 +64,6 @@ fn task_ends_before_its_successor_writes_its_files() {
 }
 
 #[test]
-fn cluster_of_an_earlier_version_keeps_its_order_and_warns() {
-    let mut world = World::new(1, "10.0.0.0/24");
-    world.describe(1, |node| node.compatibility = Some(3));
-    let (running, notices) = update(world, Mode::Global, with("plain"));
-    assert_eq!(running, 2);
-    assert!(notices.contains("two tasks of web write volume data"), "{notices}");
-}
-
-#[test]
 fn update_while_the_node_is_down_stays_stop_first() {
     let path = Mount::Bind {
         source: "/srv/db".into(),

@@ -56,7 +56,6 @@ fn addresses_of_a_driver_are_neither_chosen_nor_lost() {
     };
     let spec = NetworkSpec { ipam_driver: Some("ipam".into()), ..NetworkSpec::overlay("blue") };
     let mut world = world_with(spec, Some(65_537), Allocation { driver: None, pools: vec![pool] });
-    assert_eq!(world.state.level(), 2);
     assert!(world.live().iter().all(|task| task.status.state == TaskState::New));
     assert_eq!(world.state.missing_vips(world.state.service(WEB).unwrap()), [BLUE]);
 

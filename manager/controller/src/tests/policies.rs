@@ -263,21 +263,14 @@ fn a_secret_reaches_only_starting_tasks_and_keeps_only_versions_in_use() {
 }
 
 #[test]
-fn tasks_behind_a_vip_hand_over_only_above_the_first_level() {
-    for is_raised in [false, true] {
-        let mut world = World::new(1, "10.0.0.0/24");
-        if is_raised {
-            world.apply(Command::RaiseLevel { level: weft_model::schema::LEVEL });
-        } else {
-            world.describe(1, |it| it.engine_version = "0.1.0".to_owned());
-        }
-        world.web(1, |_| {});
-        world.settle();
-        let first = world.live().remove(0);
-        world.update(|spec| (spec.mode, spec.force_update) = (Mode::Replicated { replicas: 2 }, 1));
-        world.finish();
-        let takes_over: Vec<_> = world.live().iter().map(|task| task.takes_over).collect();
-        assert_eq!((first.takes_over, takes_over), (false, vec![is_raised, is_raised]));
-        assert_eq!(world.state.task(first.id).unwrap().drain.is_some(), is_raised);
-    }
+fn tasks_behind_a_vip_hand_over() {
+    let mut world = World::new(1, "10.0.0.0/24");
+    world.web(1, |_| {});
+    world.settle();
+    let first = world.live().remove(0);
+    world.update(|spec| (spec.mode, spec.force_update) = (Mode::Replicated { replicas: 2 }, 1));
+    world.finish();
+    let takes_over: Vec<_> = world.live().iter().map(|task| task.takes_over).collect();
+    assert_eq!((first.takes_over, takes_over), (false, vec![true, true]));
+    assert!(world.state.task(first.id).unwrap().drain.is_some());
 }

@@ -193,17 +193,3 @@ fn scaling_down_keeps_the_first_slots_if_tasks_know_their_numbers() {
         assert_eq!(slots, expected.map(Slot::Replica), "{hostname}");
     }
 }
-
-#[test]
-fn nodes_of_an_earlier_release_get_nothing_new() {
-    let mut world = World::new(2, "10.0.0.0/24");
-    world.describe(2, |it| it.engine_version = "0.2.0".to_owned());
-    world.web(4, |_| {});
-    world.settle();
-    world.update(release);
-    world.finish();
-    world.change_node(1, |spec| spec.availability = Availability::Drain);
-    world.finish();
-    assert_eq!((world.running_on(2), world.update_state()), (4, UpdateState::Completed));
-    assert!(world.state.level() < Task::HANDOVER_LEVEL);
-}

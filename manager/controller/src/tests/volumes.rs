@@ -3,10 +3,9 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use weft_model::{
-    Command, TaskState,
+    Command, TaskState, Time,
     command::{Force, TaskReport},
-    object::{NodeState, VolumeStage},
-    schema,
+    object::{NodeState, Slot, VolumeStage},
     spec::{Access, Availability, Mode, Mount, Role, ServiceSpec, UpdateOrder, VolumeScope},
 };
 
@@ -241,21 +240,14 @@ fn volume_that_a_plugin_has_on_all_nodes_is_not_bound() {
 }
 
 #[test]
-fn task_stays_during_an_upgrade_and_its_volume_is_bound_afterwards() {
+fn volume_without_a_binding_is_bound_where_its_task_has_run() {
     let mut world = world(2);
-    world.describe(1, |node| node.engine_version = "0.2.0".into());
     world.change_node(1, |spec| spec.availability = Availability::Pause);
     world.web(1, with_data);
     world.settle();
     world.change_node(1, |spec| spec.availability = Availability::Active);
-    world.set_node(2, NodeState::Down);
-    world.settle();
-    assert_eq!((bindings(&world).len(), world.running_on(1)), (0, 0));
-
-    world.set_node(2, NodeState::Ready);
-    // An earlier release has left a copy behind.
+    world.apply(Command::UnbindVolume { name: "data".into(), forget: Default::default() });
     report_copy(&mut world, 1, "data", 0);
-    world.describe(1, |node| node.engine_version = schema::VERSION.into());
     world.settle();
     assert_eq!(bindings(&world), ["data n2"]);
     let stage = |world: &World| world.state.binding("data").unwrap().mark.stage;
@@ -266,15 +258,30 @@ fn task_stays_during_an_upgrade_and_its_volume_is_bound_afterwards() {
 }
 
 #[test]
-fn services_keep_the_copies_that_they_used_before_an_upgrade() {
+fn services_keep_the_copies_that_they_have_used_without_a_binding() {
     let mut world = world(2);
-    world.describe(1, |node| node.engine_version = "0.2.0".into());
     world.other(1, 1, with_data);
     world.web(1, with_data);
+    let services = Vec::from_iter(world.state.services().map(|service| service.id));
+    for (number, service) in (1..).zip(services) {
+        let (task, node) = (weft_model::TaskId::from_bytes([number; 32]), node_id(number));
+        world.apply(Command::CreateTask {
+            id: task,
+            service,
+            slot: Slot::Replica(1),
+            attempt: 0,
+            start_at: Time(0),
+            takes_over: false,
+            held: false,
+            like: None,
+        });
+        world.apply(Command::Attach { task, attachments: Vec::new() });
+        world.apply(Command::Assign { task, node });
+    }
+    world.run_workers();
     world.settle();
     let before = world.live();
     assert_ne!(before[0].node, before[1].node);
-    world.describe(1, |node| node.engine_version = schema::VERSION.into());
     world.update(|spec| spec.force_update += 1);
     world.finish();
     let places = |tasks: Vec<Arc<weft_model::Task>>| {
@@ -342,20 +349,17 @@ fn task_starts_elsewhere_once_the_volume_of_a_removed_node_is_forgotten() {
 
 #[test]
 fn two_tasks_never_write_to_one_volume() {
-    for (version, access, expected) in [
-        (schema::VERSION, Access::ReadWrite, "1:new@n1?"),
-        (schema::VERSION, Access::ReadOnly, "1:old@n1 1:new@n1"),
-        ("0.2.0", Access::ReadWrite, "1:new@n1?"),
-    ] {
+    for (access, expected) in
+        [(Access::ReadWrite, "1:new@n1?"), (Access::ReadOnly, "1:old@n1 1:new@n1")]
+    {
         let mut world = world(1);
-        world.describe(1, |node| node.engine_version = version.into());
         world.web(1, |spec| spec.container.mounts.push(with_access(access)));
         world.settle();
         world.update(|spec| (spec.update.order, spec.force_update) = (UpdateOrder::StartFirst, 1));
         world.run_controllers();
         world.run_workers();
         world.run_controllers();
-        assert_eq!(world.outline(), expected, "{version} {access:?}");
+        assert_eq!(world.outline(), expected, "{access:?}");
     }
 }
 

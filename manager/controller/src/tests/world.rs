@@ -94,10 +94,6 @@ impl World {
     pub(super) fn apply(&mut self, command: Command) {
         let proposal =
             Proposal { request: None, now: self.now, commands: vec![command], note: None };
-        if let Some(raise) = self.state.raise_for(&proposal).unwrap() {
-            self.index += 1;
-            self.state.apply(self.index, &Proposal { commands: vec![raise], ..proposal.clone() });
-        }
         self.index += 1;
         let outcome = self.state.apply(self.index, &proposal);
         outcome.into_result().unwrap();

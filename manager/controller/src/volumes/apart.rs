@@ -189,7 +189,7 @@ pub(crate) fn occupant<'a>(
     service: &'a Service,
     node: NodeId,
 ) -> Option<(&'a Service, Data)> {
-    if !may_have_counterparts(&service.spec) || !state.prevents_second_writers() {
+    if !may_have_counterparts(&service.spec) {
         return None;
     }
     let own_node = last_node(state, service);
@@ -222,8 +222,7 @@ pub(crate) fn occupant<'a>(
 /// Refuses a spec with which a service and its counterpart would be none any more, because
 /// [`occupant`] would then let them meet.
 pub(super) fn check(state: &State, spec: &ServiceSpec) -> Result<(), Rejected> {
-    let present = state.service_named(&spec.name).filter(|_| state.prevents_second_writers());
-    let Some(present) = present else { return Ok(()) };
+    let Some(present) = state.service_named(&spec.name) else { return Ok(()) };
     for (other, data) in excluded(state, &present.spec) {
         // The update that has made them counterparts can be taken back.
         let is_rollback = present.previous.as_ref().is_some_and(|previous| {
@@ -329,7 +328,7 @@ pub fn hazards(state: &State, service: &Service) -> Vec<Obstacle> {
             Obstacle { reason, hint }
         })
     };
-    // A cluster that tolerates second writers lets a service take the constraints of its counterpart.
+    // A stored service may have taken the constraints of its counterpart.
     let former = service.previous.iter().flat_map(|previous| counterparts(state, previous));
     let mut all = Vec::from_iter(counterparts(state, &service.spec).chain(former));
     let mut seen = BTreeSet::new();

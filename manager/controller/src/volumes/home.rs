@@ -5,8 +5,7 @@ use weft_model::{NodeId, Service, State, object::Slot};
 use super::member_path::rebooting_path;
 use super::sharing::{follows, other_owner, unreachable_writer};
 use super::{
-    BINDINGS, Obstacle, Use, copies, defined, forks, needs_binding, node_name, used_by_any_on,
-    used_on, uses,
+    Obstacle, Use, copies, defined, forks, needs_binding, node_name, used_by_any_on, used_on, uses,
 };
 use crate::constraints::allows;
 
@@ -116,10 +115,7 @@ fn home_of(state: &State, service: &Service, slot: Slot, usage: &Use) -> Home {
             names.sort();
             Home::Nowhere {
                 reason: format!("volume {name} has data on several nodes: {}", names.join(", ")),
-                hint: match state.supports(BINDINGS) {
-                    true => format!("choose one: weft volume bind {name} NODE"),
-                    false => "choose one with --constraint-add node.hostname==NODE".to_owned(),
-                },
+                hint: format!("choose one: weft volume bind {name} NODE"),
             }
         }
     }
@@ -131,13 +127,10 @@ fn on_member(state: &State, volume: &str, node: NodeId, hostname: &str) -> Home 
     }
     Home::Nowhere {
         reason: format!("volume {volume} is on {hostname}, which was removed from the cluster"),
-        hint: match state.supports(BINDINGS) {
-            true => format!(
-                "let {hostname} join again; from a backup: weft volume restore {volume} FILE --node \
+        hint: format!(
+            "let {hostname} join again; from a backup: weft volume restore {volume} FILE --node \
                  NODE; to start without the data: weft volume forget {volume}"
-            ),
-            false => "to start without the data, scale the service to 0 and back".to_owned(),
-        },
+        ),
     }
 }
 

@@ -157,7 +157,7 @@ fn ignored_options(state: &State, service: &Service, mount: &Mount) -> Option<St
     if name.is_empty() || (!driver.is_empty() && options.is_empty()) {
         return None;
     }
-    // Nodes of older releases report no volumes.
+    // A node may not have reported the volume.
     let had_others = |task: &Task| {
         task.container.mounts.iter().any(|mount| {
             matches!(mount, Mount::Volume { name: same, options: old, .. }

@@ -14,8 +14,7 @@ use crate::{
 
 /// Returns whether the task of a slot must end before its successor starts.
 pub(crate) fn is_refused(state: &State, service: &Service, slot: Slot) -> bool {
-    is_exclusive(state, service, slot)
-        || (unbound_volume(state, service).is_some() && state.prevents_second_writers())
+    is_exclusive(state, service, slot) || unbound_volume(state, service).is_some()
 }
 
 /// Returns whether the task of a slot and its successor could write the same files, although the service

@@ -93,15 +93,11 @@ pub fn awaited_on<'a>(state: &'a State, name: &'a str) -> Vec<&'a Node> {
     free.filter(|node| waiting.iter().any(|service| allows(service, node))).collect()
 }
 
-/// Returns why the name alone does not tell which copy is to be restored. Like 0.4.0, a cluster that
-/// tolerates second writers takes the bound copy, unless another one is missing.
+/// Returns why the name alone does not tell which copy is to be restored.
 pub fn ambiguity(state: &State, name: &str) -> Option<String> {
     let owners = all(state, name);
     let names = BTreeSet::from_iter(owners.values().map(|owner| owner.spec.name.as_str()));
-    let counts = state.binding(name).is_none()
-        || state.prevents_second_writers()
-        || homeless(state, name).next().is_some();
-    (names.len() > 1 && counts)
+    (names.len() > 1)
         .then(|| format!("{} each have a volume of that name", Vec::from_iter(names).join(", ")))
 }
 

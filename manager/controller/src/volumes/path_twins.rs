@@ -36,7 +36,6 @@ pub(super) fn check(
             && !writes_already(other, path)
             && !is_deployed_with(other)
             && !may_write_apart(state, spec, other)
-            && !state.tolerates_second_writer(spec, other)
     });
     let Some((other, path)) = twins.next() else { return Ok(()) };
     let other = &other.name;
@@ -49,18 +48,12 @@ pub(super) fn check(
     })
 }
 
-/// Returns a warning for each twin in another project, which may be this one under its former name,
-/// and for each twin in its own stack if the cluster does not refuse them all.
+/// Returns a warning for each twin in another project, which may be this one under its former name.
 pub(super) fn notices(state: &State, spec: &ServiceSpec) -> Vec<String> {
     let is_of_other_project = |other: &ServiceSpec| {
         spec.in_project
             && other.in_project
             && stack::name(&other.labels) != stack::name(&spec.labels)
-    };
-    let is_tolerated = |other: &ServiceSpec| {
-        !state.prevents_second_writers()
-            && stack::name(&spec.labels).is_some()
-            && could_be_renamed(spec, other)
     };
     let notice = |(other, path): (&ServiceSpec, String)| {
         format!(
@@ -68,10 +61,7 @@ pub(super) fn notices(state: &State, spec: &ServiceSpec) -> Vec<String> {
             spec.name, other.name
         )
     };
-    of(state, spec)
-        .filter(|(other, _)| is_of_other_project(other) || is_tolerated(other))
-        .map(notice)
-        .collect()
+    of(state, spec).filter(|(other, _)| is_of_other_project(other)).map(notice).collect()
 }
 
 /// Returns whether two twins could be the two names of one service in a stack.

@@ -30,9 +30,8 @@ pub(super) fn constrained_writers<'a>(
 }
 
 /// Returns whether a cluster lets `service` write the data of `other` because they run apart.
-/// Like 0.4.0, a cluster that tolerates second writers ignores a writer that waits for a node.
 pub(super) fn may_write_apart(state: &State, service: &ServiceSpec, other: &ServiceSpec) -> bool {
-    is_apart(state, service, other) && !(covers(service, other) && state.prevents_second_writers())
+    is_apart(state, service, other) && !covers(service, other)
 }
 
 /// Returns the service that the volume on a node belongs to, if `service` does not share it.

@@ -72,11 +72,6 @@ async fn store_at_leader(
         Err(status) if std::error::Error::source(&status).is_some() => {
             Err(outcome_unknown(format!("the leader at {} does not answer", leader.address)))
         }
-        Err(status) if status.code() == Code::Unimplemented => Err(hinted(
-            Code::FailedPrecondition,
-            "the leader runs a release without faults",
-            Some("upgrade Weft on all nodes"),
-        )),
         Err(status) => Err(status),
     }
 }

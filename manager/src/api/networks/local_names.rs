@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, pin::pin, sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream};
 use tonic::{Code, Request, Status};
-use weft_model::{Node, compatibility::Former, object::NodeDescription};
+use weft_model::{Node, object::NodeDescription};
 use weft_proto::{
     convert::status::hinted,
     v1::{self, local_network_service_client::LocalNetworkServiceClient},
@@ -24,9 +24,6 @@ pub(in crate::api) async fn refuse_local_names(
     names: &[&str],
 ) -> Result<(), Status> {
     let state = manager.view();
-    if state.keeps(Former::NetworkNames) {
-        return Ok(());
-    }
     let mut new = names.to_vec();
     new.retain(|name| !state.networks().any(|it| it.spec.name.eq_ignore_ascii_case(name)));
     let Some(own) = state.node(manager.node()).filter(|_| !new.is_empty()) else { return Ok(()) };
@@ -51,7 +48,7 @@ pub(in crate::api) async fn refuse_local_names(
     Ok(())
 }
 
-/// Every node has predefined networks, so one that names none is of an earlier release.
+/// Every node has predefined networks, so one that names none has not told them yet.
 fn may_have(known: &BTreeSet<String>, names: &[&str]) -> bool {
     !(1..NodeDescription::NETWORKS_MAX).contains(&known.len())
         || names.iter().any(|name| known.contains(&name.to_ascii_lowercase()))

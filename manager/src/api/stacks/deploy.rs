@@ -7,7 +7,7 @@ use weft_manager_controller::{
     crowding, hold, hosts, ids::IdSource, inherit, members, volumes::notices,
 };
 use weft_model::{
-    Command, Network, Service, State, Task, Time,
+    Command, Network, Service, State, Time,
     command::UpdateKind,
     spec::{NetworkSpec, PoolSpec, PublishMode, Reservations},
     stack,
@@ -24,7 +24,7 @@ use weft_proto::{
     well_known::FieldMask,
 };
 
-use super::{Draft, change, older};
+use super::{Draft, change, unknown_fields};
 use crate::{
     api::{
         by_hand,
@@ -52,8 +52,9 @@ impl Draft {
                 && !one_offs.contains(&object.id)
                 && !names.contains(&key(&object.kind, &object.name))
         };
-        let (mut specs, mut adapted) = older::adapt(&self.state, request);
-        super::hosts::correct_choice(&self.state, &mut specs, &mut adapted);
+        let unknown_fields::Completed { specs, notices: mut adapted } =
+            unknown_fields::keep(&self.state, request)
+                .map_err(|error| convert::status::invalid(&error))?;
         if let Some(project) = request
             .services
             .iter()
@@ -146,7 +147,6 @@ impl Draft {
                 && service.spec.name != request.run_of
                 && hold::failure(&state, service).is_some()
                 && hold::is_awaited(&state, service)
-                && state.supports(Task::HANDOVER_LEVEL)
             {
                 let note = "runs again after its failure".to_owned();
                 self.apply(
@@ -300,8 +300,8 @@ impl Draft {
         self.apply(command, change)
     }
 
-    /// Returns whether a user repeats an administrator's service, and only the client's release makes it
-    /// differ. The user may not change its tasks, so it stays as it is.
+    /// Returns whether a user repeats an administrator's service, and it differs only in being part of a
+    /// project. The user may not change its tasks, so it stays as it is.
     fn is_same_file_for_user(
         &self,
         present: &Service,
@@ -318,7 +318,7 @@ impl Draft {
             return false;
         };
         !spec.makes_same_tasks(&present.spec)
-            && hosts::former::differ_only_by_client(&self.state, &present.spec, &spec)
+            && hosts::project::differ_only_in_project(&present.spec, &spec)
     }
 }
 

@@ -62,7 +62,7 @@ fn progress(state: &State, stack: &str) -> Option<Progress> {
 pub(super) fn releases<'a>(state: &'a State, stack: &str) -> Result<&'a [StackRelease], Status> {
     Some(state.stack_releases(stack)).filter(|all| !all.is_empty()).ok_or_else(|| {
         let hint = match state.stack_services(stack).next() {
-            Some(_) => "its history begins with the next deployment, once all nodes run 0.4.0",
+            Some(_) => "its history begins with the next deployment",
             None => "weft stack ls",
         };
         hinted(Code::NotFound, format!("stack {stack:.100} has no releases"), Some(hint))
@@ -136,7 +136,7 @@ impl Draft {
             Command::UpdateSecret { .. } => !request.no_recreate,
             _ => true,
         });
-        for stack in stacks.into_iter().filter(|_| before.supports(StackRelease::LEVEL)) {
+        for stack in stacks {
             let last = before.stack_releases(stack).last();
             let mut objects = before.stack_objects(stack);
             if let Some(last) = last {

@@ -33,7 +33,7 @@ pub(super) fn stop(
                 Some(&hint),
             ));
         }
-        // Release 0.4.0 did not mark the services of projects.
+        // Only a service of a project keeps its files and its node while it is stopped.
         if !service.spec.in_project {
             let mut spec = ServiceSpec { in_project: true, ..ServiceSpec::clone(&service.spec) };
             state.confine(&mut spec);

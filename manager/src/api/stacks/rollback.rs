@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tonic::{Code, Status};
 use weft_manager_controller::{
     hold,
-    hosts::{self, former},
+    hosts::{self, project},
     ids::IdSource,
     volumes::{notices, writers},
 };
@@ -64,7 +64,6 @@ impl Draft {
         })?;
         for service in self.state.services().filter(|service| before.service(service.id).is_none())
         {
-            // No release has taken this, so `compatibility` does not either.
             let second_writer = writers::twins(&self.state, service).find(|(other, _)| {
                 is_later(&other.spec.name)
                     && !writers::has_own_copies(&self.state, &service.spec, &other.spec)
@@ -191,7 +190,7 @@ impl Draft {
         owner::check_owner(&present.spec.labels, &spec.labels, "remove it first")?;
         spec.force_update = present.spec.force_update;
         spec.recreated = present.spec.recreated;
-        former::carry_over(state, present, &mut spec);
+        project::carry_over(present, &mut spec);
         spec.registry_auth = present.spec.registry_auth.clone().or(spec.registry_auth);
         if spec == *present.spec || spec.differs_only_in_deployed(&present.spec) {
             return Ok(());
@@ -249,7 +248,7 @@ fn choose<'a>(state: &'a State, stack: &str, number: u64) -> Result<&'a StackRel
     let mut from_origin = all.iter().rev().skip_while(|it| it.number > origin);
     let repeated = from_origin
         .next()
-        .and_then(|last| from_origin.take_while(|it| is_repeated(state, it, last)).last());
+        .and_then(|last| from_origin.take_while(|it| is_repeated(it, last)).last());
     // An update that was deployed twice, as with other replicas, is in two releases.
     let is_on_trial = |spec: &Arc<ServiceSpec>| {
         state.service_named(&spec.name).is_some_and(|service| {
@@ -274,10 +273,9 @@ fn choose<'a>(state: &'a State, stack: &str, number: u64) -> Result<&'a StackRel
 }
 
 /// Returns whether two releases are of the same files.
-fn is_repeated(state: &State, one: &StackRelease, other: &StackRelease) -> bool {
+fn is_repeated(one: &StackRelease, other: &StackRelease) -> bool {
     let mut pairs = one.services.iter().zip(&other.services);
     one.objects == other.objects
         && one.services.len() == other.services.len()
-        && pairs
-            .all(|(one, other)| one == other || former::differ_only_by_client(state, one, other))
+        && pairs.all(|(one, other)| one == other || project::differ_only_in_project(one, other))
 }

@@ -133,9 +133,7 @@ async fn account(host: &Host, authority: &Authority) -> Result<Account, Failure>
 async fn begin(host: &Host, account: &Account, doubted: bool) -> Result<Order, Failure> {
     host.note(OrderStep::Begin { directory: host.settings.directory.clone(), doubted }).await?;
     let order = new_order(host, account).await.map_err(Failure::from);
-    if matches!(order, Err(Failure::Passing(_)))
-        && host.core.store.view().supports(OrderStep::UNOPENED_LEVEL)
-    {
+    if matches!(order, Err(Failure::Passing(_))) {
         host.note(OrderStep::Unopened).await?;
     }
     let order = order?;

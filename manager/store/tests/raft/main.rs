@@ -10,7 +10,6 @@ mod limits;
 mod members;
 mod model;
 mod partition;
-mod recorded;
 mod recovery;
 mod simulation;
 mod slowness;

@@ -7,8 +7,7 @@ use weft_model::{
     Command, Service, ServiceId,
     command::{NewNode, UpdateKind},
     fixtures,
-    object::{NodeDescription, NodeState},
-    schema::VERSION,
+    object::NodeState,
     spec::{
         Access, Availability, ContainerSpec, FailureAction, Mode, Mount, NodeSpec,
         RestartCondition, Role, ServiceSpec, UpdateOrder,
@@ -52,8 +51,7 @@ impl Release {
 impl World {
     pub(super) fn found_cluster(&mut self) {
         for number in 1..=NODES {
-            let engine_version = VERSION.to_owned();
-            let description = NodeDescription { engine_version, ..fixtures::description(number) };
+            let description = fixtures::description(number);
             let role = if number == 1 { Role::Manager } else { Role::Worker };
             let labels = [(LABEL.to_owned(), "yes".to_owned())].into();
             let spec = NodeSpec { role, labels, ..NodeSpec::default() };

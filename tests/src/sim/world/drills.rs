@@ -10,14 +10,14 @@ use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio::sync::oneshot;
 use tonic::{Request, Status};
 use weft_manager::api::Api;
-use weft_model::{schema::level_of, spec::Role};
-use weft_proto::{
-    convert::value::duration,
-    v1::{
-        self,
-        service_mode::{Mode, Replicated},
-        service_service_server::ServiceService,
-    },
+use weft_model::{
+    schema::{LEVEL, PREVIOUS, level_of},
+    spec::Role,
+};
+use weft_proto::v1::{
+    self,
+    service_mode::{Mode, Replicated},
+    service_service_server::ServiceService,
 };
 
 use super::{CONVERGENCE_TIMEOUT, World};
@@ -48,7 +48,7 @@ impl World {
     fn cut_power_after_a_write(&mut self, managers: &[HostId]) {
         self.trace.note("all", "drill: power cut after a write");
         self.hosts.iter().for_each(|host| host.site.disk.set_sync_time(SLOW_SYNC));
-        self.create_service(None).expect("a valid service");
+        self.create_service().expect("a valid service");
         managers.iter().for_each(|host| self.host_mut(*host).kill(Death::PowerCut));
         self.hosts.iter().for_each(|host| host.site.disk.set_sync_time(Duration::ZERO));
     }
@@ -59,7 +59,7 @@ impl World {
         let (leader, _) = self.leader().expect("a converged cluster has a leader");
         self.isolate(&[leader]);
         self.host_mut(leader).pause();
-        self.create_service(None).expect("a valid service");
+        self.create_service().expect("a valid service");
         let (host, (sender, answer)) = (self.host_mut(leader), oneshot::channel());
         let api = Api::new(Arc::clone(&host.slots.manager));
         host.spawn(async move {
@@ -75,22 +75,25 @@ impl World {
         let state = self.audit.newest();
         let nodes = self.expected.entries().nodes.into_iter();
         let is_old =
-            |id| state.node(id).is_some_and(|it| level_of(&it.description.engine_version) == 0);
-        let new_feature = Some(Duration::from_secs(1));
+            |id| state.node(id).is_some_and(|it| level_of(&it.description.engine_version) < LEVEL);
         for (host, _) in nodes.filter(|(_, entry)| is_old(entry.node)) {
             self.trace.note("all", "drill: upgrade of a node");
-            let (result, reason) =
-                (self.create_service(new_feature), format!("n{host} runs 0.1.0"));
-            if !result.as_ref().is_err_and(|status| status.message().contains(&reason)) {
+            self.create_service().expect("a valid service");
+            let level = self.audit.newest().level();
+            if level != PREVIOUS {
                 return self
                     .trace
-                    .violated("all", format!("{reason}, and a new feature gives {result:?}"));
+                    .violated("all", format!("level {level} beside the old node n{host}"));
             }
             self.host_mut(host).kill(Death::Killed);
             self.host_mut(host).start();
             self.converge();
         }
-        self.create_service(new_feature).expect("all nodes are upgraded");
+        self.create_service().expect("a valid service");
+        if self.audit.newest().level() != LEVEL {
+            self.trace
+                .violated("all", "the state is not migrated, although all nodes are upgraded");
+        }
     }
 
     /// One manager continues alone. The others lose their stores and return as workers.
@@ -109,11 +112,11 @@ impl World {
             }
         }
         self.end_faults();
-        self.create_service(None).expect("a valid service");
+        self.create_service().expect("a valid service");
     }
 
     /// Returns in the step in which the answer arrives.
-    fn create_service(&mut self, drain_timeout: Option<Duration>) -> Result<(), Status> {
+    fn create_service(&mut self) -> Result<(), Status> {
         let name = format!("drill{}", self.clock.now());
         let (image, args) = ("rootfs:/srv".into(), vec!["serve".into()]);
         let spec = v1::ServiceSpec {
@@ -122,7 +125,6 @@ impl World {
             mode: Some(v1::ServiceMode {
                 mode: Some(Mode::Replicated(Replicated { replicas: 1 })),
             }),
-            drain_timeout: drain_timeout.map(duration),
             ..Default::default()
         };
         let (net, trace, expected) = (self.net.clone(), self.trace.clone(), self.expected.clone());

@@ -26,7 +26,7 @@ services:
 }
 
 #[test]
-fn compatibility_decides_which_second_writer_of_a_path_is_refused() {
+fn second_writer_of_a_path_is_refused_also_with_other_mounts() {
     let lab = project(
         "rename-former",
         "
@@ -39,19 +39,7 @@ services:
     let other = "weft compose -f other.yaml up";
     sh(&lab, other).refused(1, &["myapp_other would write", "beside myapp_old"]);
 
-    let warnings_with = |release: &str, line: &str| {
-        lab.host(1).stop();
-        lab.host(1).start_with(&["--compatibility", release]);
-        eventually("the setting counts", TIMEOUT, || {
-            let output = sh(&lab, line);
-            output.text().map(|_| output.stderr)
-        })
-    };
-    let warnings = warnings_with("0.4", other);
-    assert!(warnings.contains("myapp_other and myapp_old run the same program"), "{warnings}");
     sh(&lab, "weft compose up").refused(1, &["myapp_new would write", "beside myapp_old"]);
-    let warnings = warnings_with("0.3", "weft compose up");
-    assert!(warnings.contains("myapp_new and myapp_old run the same program"), "{warnings}");
 }
 
 /// Renames a service with this mount, and gives it a constraint that no node meets yet.
@@ -69,14 +57,6 @@ fn writer_that_waits_for_a_node_counts(name: &str, mount: &str) {
     let refusal = ["myapp_old would write", "beside myapp_new"];
     sh(&lab, "weft stack rollback myapp 1").refused(1, &refusal);
     sh(&lab, "weft compose -f first.yaml up").refused(1, &refusal);
-
-    lab.host(1).stop();
-    lab.host(1).start_with(&["--compatibility", "0.4"]);
-    let warnings = eventually("the setting counts", TIMEOUT, || {
-        let output = sh(&lab, "weft stack rollback -d myapp 1");
-        output.text().map(|_| output.stderr)
-    });
-    assert!(warnings.contains("myapp_old and myapp_new run the same program"), "{warnings}");
 }
 
 #[test]

@@ -108,7 +108,7 @@ fn link_names_a_project_unless_its_target_already_does() {
     sh(&lab, "ln -sfn two shop; cd shop/sub; weft compose up").prints(&["No changes"]);
     sh(&lab, "weft compose -f shop/compose.yaml exec db ls /data/shop").ok();
 
-    // This is the name that 0.4.0 gave it.
+    // It is deployed under the name of the target.
     sh(
         &lab,
         "ln -s old blog; cd blog; weft compose -p old up; weft compose exec db touch /data/blog",

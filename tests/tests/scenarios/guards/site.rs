@@ -44,15 +44,8 @@ pub struct Site {
 
 impl Site {
     pub fn new(guard: Guard) -> Self {
-        Self::mixed(guard, &weft_binary(), &weft_binary())
-    }
-
-    /// Takes the programs of the two nodes.
-    pub fn mixed(guard: Guard, manager: &Path, worker: &Path) -> Self {
         let lab = Lab::new("guards", 2);
         lab.hosts().for_each(weft_tests::Host::use_real_timers);
-        lab.host(1).runs(manager);
-        lab.host(2).runs(worker);
         lab.hosts().for_each(|host| host.start_with(&["--insecure-registry", REGISTRY]));
         lab.hosts().for_each(|host| host.wait_until_ready());
         lab.found(1, 1);

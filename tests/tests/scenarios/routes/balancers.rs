@@ -38,7 +38,7 @@ fn behind_a_tcp_balancer_a_visitor_cannot_choose_its_address() {
     start(&lab, 1);
     weft(&lab, &format!("secret create tls {}/site.pem", lab.dir().display())).ok();
     weft(&lab, &format!("route create -d --certificate tls --allow 10.99.0.1 {SHOP} web:80")).ok();
-    // The setting that 0.4.0 advised is still there.
+    // A cluster may have both settings.
     weft(&lab, &format!("cluster update --proxy-protocol {BALANCER} --trusted-proxy {BALANCER}"))
         .ok();
 

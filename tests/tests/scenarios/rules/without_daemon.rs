@@ -2,7 +2,7 @@
 
 use std::{fs, net::TcpStream, thread, time::Duration};
 
-use weft_tests::{Host, TIMEOUT, eventually, inside, released_binary, weft_binary};
+use weft_tests::{Host, TIMEOUT, eventually, inside, weft_binary};
 
 use super::{cluster, pid, resolve};
 use crate::{
@@ -61,20 +61,6 @@ fn names_and_their_rules_outlive_the_daemon_and_an_upgrade() {
     assert!(is_closed(2, 80));
     weft(&lab, "service rm web").ok();
     ends_resolver(host);
-}
-
-#[test]
-#[ignore = "soak: builds an earlier release"]
-fn resolver_leaves_the_queries_to_a_daemon_of_0_4_0() {
-    let lab = weft_tests::Lab::started("names-back", 1);
-    let host = lab.host(1);
-    host.cli("network create lan").ok();
-    let container = lab.run("web", &["--network", "lan"], &["sleep", "1000"]);
-    host.stop();
-    host.runs(&released_binary("0.4.0"));
-    host.start();
-    ends_resolver(host);
-    container.eventually("the daemon answers", 30, |container| container.lookup("web"));
 }
 
 fn ends_resolver(host: &Host) {

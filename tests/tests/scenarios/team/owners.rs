@@ -78,18 +78,10 @@ fn a_second_writer_is_refused_unless_it_is_meant() {
         admin.cli(line).refused(1, &["beside shop_postgres"]);
     }
 
-    lab.host(1).stop();
-    lab.host(1).start_with(&["--compatibility", "0.4"]);
-    let scaled = eventually("the setting counts", TIMEOUT, || {
-        let output = admin.cli("service scale -d shop_db=1");
-        output.text().map(|_| output.stderr)
-    });
-    assert!(scaled.contains("both write"), "{scaled}");
-    assert!(admin.cli("top").stdout.contains("not deployed together"));
     admin.deploy("shop", with_volume(&["db", "postgres"], "data")).ok();
     assert!(!admin.cli("top").stdout.contains("not deployed together"));
 
-    // 0.4.0 refused a rename whatever its variables were.
+    // A rename is refused whatever its variables are.
     let mut renamed = with_volume(&["pg"], "data");
     renamed["services"]["pg"]["environment"] = json!({ "VERSION": "2" });
     admin.deploy("shop", renamed).refused(1, &["shop_pg would write"]);

@@ -81,10 +81,6 @@ fn moved_label_puts_no_member_on_the_path_of_another() {
     runs_on(&lab, "p2", "n2");
     shell(&lab, 1, "weft node update --label-add m2=y n1; weft node update --label-rm m2 n2").ok();
     shows(&lab, "weft service ps --no-trunc s_p2", &format!("{source} belongs to s_p1 on 1 node"));
-
-    lab.host(1).stop();
-    lab.host(1).start_with(&["--compatibility", "0.4"]);
-    shows(&lab, "weft top || true", &format!("writes {source} on n1 beside s_p1"));
 }
 
 /// Starts two members, of which the first has the bound copy, and removes the node of one.

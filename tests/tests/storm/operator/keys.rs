@@ -83,7 +83,7 @@ impl World {
     /// Replaces the key. Whatever was restored or rotated, only the newest one works.
     pub fn judge_keys(&mut self, manager: usize) -> Judged {
         let no_quorum = |error| Verdict::NoQuorum.because(error);
-        // The user does not exist at first, and 0.4.0 cannot renew.
+        // The user does not exist at first.
         let key = self.ask(manager, "user renew ci").text().or_else(|_| {
             self.ask(manager, "user rm ci");
             self.ask(manager, "user add ci --key --deploy blog --exec blog --managers").text()

@@ -36,7 +36,7 @@ exec sh "$HOME/$host.enter" "$3"
 impl World {
     /// Gives each host a program that an upgrade can replace, and a way to log in.
     pub fn prepare_logins(&self) {
-        let program = self.run.program.clone().unwrap_or_else(weft_binary);
+        let program = weft_binary();
         self.laptop.runs(&program);
         for host in self.lab.hosts() {
             let own = host.state_dir().with_file_name("weft");
@@ -95,7 +95,7 @@ impl World {
     /// The same program with other bytes at its end has another checksum.
     fn build_next_program(&self) {
         let next = self.lab.dir().join(NEXT);
-        let program = self.run.program.clone().unwrap_or_else(weft_binary);
+        let program = weft_binary();
         self.laptop.sh(&format!("strip -o '{}' '{}'", next.display(), program.display())).ok();
         let mut file = fs::File::options().append(true).open(next).expect("it was written");
         file.write_all(&rand::random::<[u8; 8]>()).expect("the lab's directory can be written");

@@ -24,7 +24,7 @@ use super::{
     visitor::PAGE,
 };
 
-/// Environment variable that names another program to test, such as that of an earlier release.
+/// Environment variable that names another program to test.
 pub const PROGRAM: &str = "WEFT_PROGRAM";
 pub const HOSTS: RangeInclusive<usize> = 1..=3;
 /// Time after which the operator gives up on a command of its own.
@@ -131,14 +131,10 @@ impl World {
         self.lab.push_plugin(&self.registry, "plugin:1", &files, &config)
     }
 
-    /// Ends the script for a fault after which the cluster still works. A survey notes it and goes on.
+    /// Ends the script for a fault after which the cluster still works.
     pub fn convict(&self, failure: Failure) -> Judged {
         self.log(&format!("  {failure}"));
-        match &self.run.survey {
-            Some(survey) => survey.note(&self.name, &failure),
-            None => return Err(failure),
-        }
-        Ok(())
+        Err(failure)
     }
 
     /// Prints a line of the time line.

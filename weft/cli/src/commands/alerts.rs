@@ -9,7 +9,7 @@ use weft_docker_types::{
 };
 use weft_proto::v1;
 
-use super::{Context, details, leader, style};
+use super::{Context, details, style};
 use crate::{
     args::team::AlertCommand,
     error::{CliError, Result},
@@ -35,7 +35,6 @@ pub(super) async fn run(
 ) -> Result {
     match command {
         AlertCommand::Add(args) => {
-            leader::check_release(client, "alert add", "0.4.0").await?;
             let [url, url_secret, sign_secret] =
                 [args.url, args.url_secret, args.sign_secret].map(Option::unwrap_or_default);
             let format = if args.heartbeat { "heartbeat".to_owned() } else { args.format };

@@ -27,20 +27,10 @@ use crate::{
 /// `weft attach`
 pub async fn run(client: &Client, args: AttachArgs, context: &mut Context<'_>) -> Result {
     match (&args.command, &args.container) {
-        // In 0.1.0 this command line attaches to a container with that name.
-        (Some(AttachCommand::Ls(list)), _)
-            if *list == ListArgs::default() && has_container(client, "ls").await =>
-        {
-            super::run::attach(client, "ls", args.flags, context).await
-        }
         (Some(AttachCommand::Ls(args)), _) => ls(client, args, context).await,
         (None, Some(name)) => super::run::attach(client, name, args.flags, context).await,
         (None, None) => attach(client, &args.namespace, context).await,
     }
-}
-
-async fn has_container(client: &Client, name: &str) -> bool {
-    client.containers().get(v1::GetContainerRequest { container: name.to_owned() }).await.is_ok()
 }
 
 async fn attach(client: &Client, args: &NamespaceFlags, context: &mut Context<'_>) -> Result {

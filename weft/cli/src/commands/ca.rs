@@ -69,7 +69,7 @@ fn read(flag: &str, path: Option<&PathBuf>) -> Result<String> {
     }
 }
 
-/// Client certificates are also in `clients`, which is all that managers before 0.5.0 send.
+/// Client certificates are also in `clients`.
 fn of_users(rotation: &RootRotation) -> impl Iterator<Item = &Credential> {
     rotation.ending.iter().filter(|credential| credential.kind != Kind::Certificate.word())
 }

@@ -4,7 +4,7 @@ use std::{io::Write, net::SocketAddr, os::unix::fs::OpenOptionsExt, path::Path};
 
 use weft_client::{Client, call, once, request_id};
 use weft_docker_types::{json as docker, protobuf::duration};
-use weft_identity::{Identity, NodeKey, Role};
+use weft_identity::NodeKey;
 use weft_proto::v1;
 
 use super::{
@@ -190,17 +190,13 @@ fn print_tokens(
     args: &JoinTokenArgs,
     context: &mut Context<'_>,
 ) -> Result {
-    let Some(permanent) = tokens.first() else {
-        let why = "the leader runs a release that cannot list or revoke tokens";
-        return Err(CliError::refused("cluster join-token", why).or_hint("upgrade the managers"));
-    };
     match (args.ls, args.quiet) {
         (false, true) => return Ok(()),
         (false, false) => return context.line("Successfully revoked the join token."),
         (true, true) => return tokens.iter().try_for_each(|it| context.line(&it.token)),
         (true, false) => {}
     }
-    let width = permanent.token.len();
+    let width = tokens.first().map_or(0, |permanent| permanent.token.len());
     context.line(&format!("{:width$}   USES LEFT   EXPIRES", "TOKEN"))?;
     tokens.iter().try_for_each(|it| {
         let uses = it.uses.map_or("unlimited".to_owned(), |uses| uses.to_string());
@@ -230,23 +226,7 @@ async fn update(client: &Client, args: &UpdateArgs, context: &mut Context<'_>) -
         request_id: request_id(),
         ..Default::default()
     };
-    super::leader::check_understands(client, "cluster update", "UpdateClusterRequest", &request)
-        .await?;
-    let answer = call!(client, "cluster update", cluster.update(request))?;
-    // A leader of an earlier release ignores the field.
-    let spec = answer.cluster.and_then(|it| it.spec).unwrap_or_default();
-    let is_lost = |given: &Option<String>, stored: &str| {
-        given.as_ref().is_some_and(|it| !it.is_empty()) && stored.is_empty()
-    };
-    let ignored = [
-        ("faults", args.allow_faults == Some(true) && !spec.allow_faults),
-        ("routes", is_lost(&args.acme_directory, &spec.acme_directory)),
-        ("routes", is_lost(&args.acme_ca, &spec.acme_ca)),
-    ];
-    if let Some((feature, _)) = ignored.into_iter().find(|(_, ignored)| *ignored) {
-        let why = format!("the leader runs an older version of Weft without {feature}");
-        return Err(CliError::refused("cluster update", why).or_hint("upgrade Weft on all nodes"));
-    }
+    call!(client, "cluster update", cluster.update(request))?;
     context.line("Cluster updated.")?;
     match args.autolock {
         Some(true) => autolock::show_key(client, context).await,
@@ -287,17 +267,6 @@ async fn client_cert(client: &Client, args: &ClientCertArgs, context: &mut Conte
         args.dir.join(format!("{name}.key")),
         args.dir.join("ca.crt"),
     );
-    // A 0.1.0 leader ignores the role and always issues an admin certificate.
-    let is_reader = || {
-        let roots = &answer.root_certificate;
-        let identity = Identity::from_pem(&answer.certificate, &key.pem(), roots);
-        identity.is_ok_and(|identity| identity.subject().role == Role::Reader)
-    };
-    if args.role == ClientRoleArg::Read && !is_reader() {
-        let why = "the leader runs an older version of Weft without --role and issued an admin certificate";
-        let hint = format!("weft cluster client-cert --revoke {name}, then upgrade the managers");
-        return Err(CliError::refused("cluster client-cert", why).or_hint(hint));
-    }
     if let Some(other) =
         std::fs::read_to_string(&ca).ok().filter(|other| *other != answer.root_certificate)
     {

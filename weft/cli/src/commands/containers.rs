@@ -60,11 +60,9 @@ pub async fn ps(client: &Client, args: &PsArgs, context: &mut Context<'_>) -> Re
     let mut rows: Vec<_> =
         containers.iter().map(|container| docker::container::row(container, now, trunc)).collect();
     if args.size || args.list.format.as_deref().is_some_and(|format| format.contains(".Size")) {
-        match add_sizes(client, &containers, &mut rows).await {
-            // 0.1.0 accepts the field in a template, but does not measure it.
-            Err(status) if !args.size && status.code() == tonic::Code::Unimplemented => {}
-            done => done.map_err(|status| client.refused("ps", &status))?,
-        }
+        add_sizes(client, &containers, &mut rows)
+            .await
+            .map_err(|status| client.refused("ps", &status))?;
     }
     let columns =
         if args.size { docker::container::COLUMNS_WITH_SIZE } else { docker::container::COLUMNS };

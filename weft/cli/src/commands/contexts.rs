@@ -48,7 +48,7 @@ objects! {
 struct Saved {
     current: Option<String>,
     contexts: BTreeMap<String, Endpoint>,
-    /// By the name of the context. Those of earlier releases have no entry.
+    /// By the name of the context.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     clusters: BTreeMap<String, Known>,
     #[serde(skip_serializing_if = "Logins::is_empty")]
@@ -75,7 +75,7 @@ pub fn apply(chosen: Option<String>, connection: &mut Connection) -> Result<Opti
     let name = saved.current(chosen);
     saved.get(&name)?.apply(connection);
     let known = saved.clusters.remove(&name);
-    Ok((name != DEFAULT).then(|| Selected::new(name, known, &connection.host)))
+    Ok((name != DEFAULT).then(|| Selected::new(name, known)))
 }
 
 impl Endpoint {
@@ -123,10 +123,7 @@ pub async fn run(
             if name == DEFAULT {
                 return Err(CliError::refused(what("context update", &name), "it is built in"));
             }
-            let mut known = saved
-                .clusters
-                .remove(&name)
-                .or_else(|| Known::of_host(&present.host).filter(|_| endpoint.is_some()));
+            let mut known = saved.clusters.remove(&name);
             let mut next = endpoint.as_deref().map_or_else(|| Ok(present.clone()), parse)?;
             next.description = description.unwrap_or(present.description);
             if adopt || endpoint.is_some() {
@@ -249,14 +246,7 @@ pub fn name_for(given: Option<&str>, servers: &[Server]) -> Result<String> {
         login.is_some_and(|login| servers.iter().any(|server| server.name() == login.name()))
     };
     let cluster = servers.iter().find_map(Server::cluster);
-    let known = |name: &str| {
-        saved
-            .clusters
-            .get(name)
-            .cloned()
-            .or_else(|| Known::of_host(&saved.contexts.get(name)?.host))
-            .unwrap_or_default()
-    };
+    let known = |name: &str| saved.clusters.get(name).cloned().unwrap_or_default();
     let is_of_cluster = |name: &str| Some(&*known(name).cluster) == cluster;
     // A context whose cluster has other managers still leads there.
     let is_free = |name: &str| known(name).hosts.iter().all(|host| is_theirs(host));
@@ -328,7 +318,12 @@ impl Saved {
         if !path.exists() {
             return Ok(Self::default());
         }
-        let read = text_file::read(path).and_then(|text| Ok(serde_json::from_str(&text)?));
+        let read = text_file::read(path).and_then(|text| {
+            // An error of this parser has the line.
+            let mut saved = serde_json::to_value(serde_json::from_str::<Self>(&text)?)?;
+            weft_migrations::contexts::migrate(path, &mut saved);
+            Ok(serde_json::from_value(saved)?)
+        });
         read.map_err(|source| CliError::io(path.display(), source))
     }
 

@@ -8,7 +8,7 @@ use weft_docker_types::{
 };
 use weft_proto::v1;
 
-use super::{Context, leader, style};
+use super::{Context, style};
 use crate::{args::ListArgs, error::Result, output::list};
 
 const WHAT: &str = "cluster credentials";
@@ -26,7 +26,6 @@ const COLUMNS: Columns = Columns {
 
 pub(super) async fn list(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Result {
     let filters = Filters::new(&args.filters, &["holder", "kind", "validity"])?;
-    leader::check_release(client, WHAT, "0.5.0").await?;
     let mut all =
         call!(client, WHAT, users.list_credentials(v1::ListCredentialsRequest {}))?.credentials;
     all.retain(|credential| {

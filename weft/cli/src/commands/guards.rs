@@ -10,7 +10,7 @@ use weft_manager_converge::{NEW_RULES, enforcement};
 use weft_proto::convert::{details::reason_of, reason::Reason};
 
 use super::{
-    Context, leader, notices, terminal,
+    Context, notices, terminal,
     verdict::{self, Managers},
 };
 use crate::{
@@ -37,9 +37,6 @@ pub(super) async fn roll_back<T>(
     send: impl AsyncFn(bool) -> Result<T, Status>,
     context: &mut Context<'_>,
 ) -> Result<T> {
-    if args.keep_restrictions {
-        leader::check_release(client, what, "0.5.0").await?;
-    }
     let asks = !args.yes
         && !args.keep_restrictions
         && context.terminal.err

@@ -103,9 +103,6 @@ pub async fn services(
         tail: tail(&args.flags),
         since: since(&args.flags, now),
     };
-    if !request.others.is_empty() {
-        super::leader::check_release(client, what, "0.4.0").await?;
-    }
     let mut stream = client.services().logs(request).await.map_err(refused)?.into_inner();
     let (mut prefixes, mut outputs) = (Prefixes::default(), Outputs::default());
     while let Ok(message) =

@@ -33,7 +33,6 @@ pub mod import;
 pub mod info;
 pub mod input;
 pub mod inspect;
-mod leader;
 mod learn;
 pub mod login;
 pub mod logs;

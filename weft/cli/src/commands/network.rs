@@ -321,16 +321,7 @@ pub(super) async fn network_value(
     verbose: bool,
 ) -> Result<(v1::Network, Value), Status> {
     let (_, network) = find(client, name).await?;
-    // 0.1.0 managers do not send node names. They are optional here.
-    let unnamed =
-        |endpoint: &v1::Endpoint| !endpoint.node_id.is_empty() && endpoint.node_hostname.is_empty();
-    let nodes = if network.endpoints.iter().any(unnamed) {
-        let answer = client.nodes().list(v1::ListNodesRequest::default()).await;
-        answer.map(|answer| answer.into_inner().nodes).unwrap_or_default()
-    } else {
-        Vec::new()
-    };
-    let value = docker::network::Network::new(&network, &nodes, verbose).into();
+    let value = docker::network::Network::new(&network, verbose).into();
     Ok((network, value))
 }
 

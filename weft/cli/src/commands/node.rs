@@ -247,7 +247,6 @@ fn request(args: NodeUpdateArgs) -> v1::UpdateNodeRequest {
         request_id: request_id(),
         ..Default::default()
     };
-    // A manager of an earlier release refuses an unknown path, but would skip an unknown field.
     if args.down_after.is_some() || args.relay.is_some() {
         request.spec = Some(v1::NodeSpec {
             role: request.role.unwrap_or_default(),

@@ -10,7 +10,7 @@ use tokio::{
     sync::{Mutex, watch},
 };
 use tokio_stream::{StreamMap, wrappers::TcpListenerStream};
-use tonic::{Code, Status};
+use tonic::Status;
 use weft_client::Client;
 use weft_docker_types::text::escape::{one_line, what};
 
@@ -100,14 +100,7 @@ impl Target {
 
     async fn call(&self, client: &Client, port: u16) -> Result<Call, Status> {
         let client = if self.node.is_empty() { client.clone() } else { client.on_node(&self.node) };
-        let call = Call::open(&client, self.container.clone(), port).await;
-        call.map_err(|status| match status.code() {
-            Code::Unimplemented => Status::failed_precondition(format!(
-                "forwarding to {} needs Weft 0.3.0 on its node and on the connected daemon",
-                self.place
-            )),
-            _ => status,
-        })
+        Call::open(&client, self.container.clone(), port).await
     }
 }
 

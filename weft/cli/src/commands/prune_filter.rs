@@ -1,5 +1,4 @@
-//! Selects and reports the objects that `prune` removes. The client applies `--filter`: a daemon of
-//! 0.1.0 would ignore a filter in the request, and remove everything.
+//! Selects and reports the objects that `prune` removes. The client applies `--filter`.
 
 use std::collections::BTreeMap;
 

@@ -78,7 +78,6 @@ async fn create(client: &Client, args: RouteCreateArgs, context: &mut Context<'_
     let timeout = timeout.map(weft_proto::convert::value::duration);
     let spec =
         v1::RouteSpec { name, port, certificate, no_tls, redirect, allow, basic_auth, timeout };
-    super::leader::check_understands(client, "route create", "RouteSpec", &spec).await?;
     let request = v1::CreateRouteRequest {
         spec: Some(spec),
         service: before.id.clone(),

@@ -127,7 +127,7 @@ pub(super) fn image(text: &str) -> Result<String> {
 }
 
 /// Whether an entry of the environment matters. A name without a value unsets the image's variable;
-/// a directory has none, and 0.1.0 rejects the entry.
+/// a directory has none.
 pub(super) fn has_effect(entry: &str, image: &str) -> bool {
     entry.contains('=') || !image.starts_with(weft_model::spec::ROOTFS)
 }
@@ -139,7 +139,7 @@ fn entrypoint(
     command: &[String],
 ) -> (Vec<String>, Vec<String>) {
     let program = program.map(str::to_owned);
-    // A directory has no entrypoint to replace, and 0.1.0 only knows the arguments.
+    // A directory has no entrypoint to replace.
     if image.starts_with(weft_model::spec::ROOTFS) {
         let program = program.filter(|program| !program.is_empty());
         return (Vec::new(), program.into_iter().chain(command.iter().cloned()).collect());

@@ -17,7 +17,7 @@ use super::{
     converge::{self, Goal, Target},
     details,
     image::{credentials, pin},
-    leader, logs, network,
+    logs, network,
     notices::{self, each_with_notices, print_notices, warn},
     service_actions, service_plan, service_spec, service_stats, style, unnamed_volumes,
 };
@@ -95,21 +95,10 @@ async fn create(client: &Client, args: &ServiceCreateArgs, context: &mut Context
         .apply(&mut spec);
     unnamed_volumes::of_specs(client, std::slice::from_ref(&spec), context).await?;
     notices::release(context)?;
-    if spec.max_error_ratio.is_some() || spec.rules.is_some() {
-        leader::check_release(client, &what, "0.4.0").await?;
-    }
-    if needs_0_5(&spec) {
-        leader::check_release(client, &what, "0.5.0").await?;
-    }
-    let is_scheduled = spec.schedule.is_some();
     let request = v1::CreateServiceRequest { spec: Some(spec), request_id: request_id() };
     let answer = call!(client, &what, services.create(request))?;
     let service = answer.service.unwrap_or_default();
     context.line(&service.id)?;
-    if is_scheduled && service.runs.is_none() {
-        let why = "the leader is too old for schedules, and runs the job once, now";
-        return Err(CliError::refused(what, why).or_hint("upgrade Weft on all nodes"));
-    }
     wait_converged(client, service, None, Goal::Converge, args.wait, context).await
 }
 
@@ -298,14 +287,6 @@ async fn inspect_services(
     .await
 }
 
-/// Returns whether a spec has a setting that a leader before 0.5.0 would ignore.
-fn needs_0_5(spec: &v1::ServiceSpec) -> bool {
-    spec.readiness == Some(true)
-        || spec.job_timeout.is_some()
-        || !spec.member_of.is_empty()
-        || !spec.primary_check.is_empty()
-}
-
 /// Maximum number of retries after concurrent changes.
 const MAX_CONFLICTS: usize = 5;
 
@@ -372,14 +353,6 @@ async fn change(
             pause_after,
             ..update_request(&before, spec, force)
         };
-        if pause_after > 0
-            || request.spec.iter().any(|it| it.max_error_ratio.is_some() || it.rules.is_some())
-        {
-            leader::check_release(client, command, "0.4.0").await?;
-        }
-        if request.spec.iter().any(needs_0_5) {
-            leader::check_release(client, command, "0.5.0").await?;
-        }
         let result = retry!(client, services.update(request)).await;
         match result {
             Ok(answer) => return Ok((before, answer.service.unwrap_or_default())),

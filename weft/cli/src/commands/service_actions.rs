@@ -53,7 +53,6 @@ pub(super) async fn rebalance(
         volumes: args.volumes,
         request_id: request_id(),
     };
-    super::leader::check_understands(client, &what, "RebalanceServiceRequest", &request).await?;
     let answer = call!(client, &what, services.rebalance(request))?;
     let width = answer.moves.iter().map(|it| it.task_name.len()).max().unwrap_or(0);
     for it in &answer.moves {

@@ -10,7 +10,7 @@ use weft_docker_types::{
 };
 use weft_proto::v1;
 
-use super::{Context, details, leader, notices::print_notices, style};
+use super::{Context, details, notices::print_notices, style};
 use crate::{
     args::team::{GrantArgs, UserCommand},
     error::{CliError, Result},
@@ -31,7 +31,6 @@ pub(super) async fn run(
     match command {
         UserCommand::Add { name, grant, key, ttl } => {
             let what = &what("user add", &name);
-            leader::check_release(client, what, "0.4.0").await?;
             let request = v1::AddUserRequest {
                 name,
                 grant: Some(with(v1::Grant::default(), grant)),
@@ -43,7 +42,6 @@ pub(super) async fn run(
         }
         UserCommand::Renew { name, ttl } => {
             let what = &what("user renew", &name);
-            leader::check_release(client, what, "0.5.0").await?;
             let request =
                 v1::RenewUserRequest { name, ttl: ttl.map(duration), request_id: request_id() };
             print_token(call!(client, what, users.renew(request))?, context)

@@ -22,7 +22,7 @@ use crate::{
     args::volume::{
         VolumeCommand, VolumeCreateArgs, VolumeInspectArgs, VolumePruneArgs, VolumeRmArgs,
     },
-    error::{CliError, Result},
+    error::Result,
 };
 
 /// Shown before the confirmation prompt.
@@ -65,10 +65,6 @@ async fn create(client: &Client, args: VolumeCreateArgs, context: &mut Context<'
     let request = v1::CreateVolumeRequest { name, labels, options, driver, request_id };
     let answer = once!(client, &what, volumes.create(request.clone()))?;
     let volume = answer.volume.unwrap_or_default();
-    if !request.driver.is_empty() && volume.driver.is_empty() {
-        let why = "the daemon has no volume plugins, and has created a local volume";
-        return Err(CliError::refused(&what, why).or_hint("upgrade the daemon"));
-    }
     context.line(&one_line(&volume.name))?;
     print_notices(&answer.warnings, context)?;
     let has_options = request.options.is_empty() || request.options == volume.options;

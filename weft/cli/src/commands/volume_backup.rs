@@ -102,12 +102,11 @@ pub(super) async fn backup(
 pub(super) async fn confirm(client: &Client, name: &str, context: &mut Context<'_>) -> Result {
     let request = v1::ConfirmBackupRequest { name: name.to_owned() };
     match client.volume_backups().confirm(request).await {
-        // A daemon before 0.5.0 keeps no times.
-        Err(status) if status.code() != tonic::Code::Unimplemented => {
+        Err(status) => {
             let why = one_line(status.message());
             warn(&format!("the backup is complete, but may be reported as late: {why}"), context)
         }
-        Ok(_) | Err(_) => Ok(()),
+        Ok(_) => Ok(()),
     }
 }
 

@@ -2,7 +2,6 @@
 
 use weft_client::{Client, call};
 use weft_docker_types::{filter::Filters, json::volume as docker, values::boolean};
-use weft_model::compatibility::Former;
 use weft_operations::volumes::cluster::{self as volumes, Listed};
 use weft_proto::v1;
 
@@ -20,12 +19,7 @@ pub(super) async fn ls(client: &Client, args: &VolumeLsArgs, context: &mut Conte
     // Scripts pass the names to commands that work on one node, so they get others only on request.
     let bindings = match *cluster || *all_nodes {
         true => Some(binding::list(client).await?),
-        false
-            if asks_for_place
-                || (is_table
-                    && !client.has_target_node()
-                    && !wants_former_table(client, context).await) =>
-        {
+        false if asks_for_place || (is_table && !client.has_target_node()) => {
             binding::list_if_known(client, context).await?
         }
         false => None,
@@ -61,13 +55,6 @@ pub(super) async fn ls(client: &Client, args: &VolumeLsArgs, context: &mut Conte
     };
     let columns = if has_place { docker::CLUSTER_COLUMNS } else { docker::COLUMNS };
     list::print(columns, &volumes.iter().map(row).collect::<Vec<_>>(), style(args), context.out)
-}
-
-async fn wants_former_table(client: &Client, context: &mut Context<'_>) -> bool {
-    !context.terminal.out
-        && client.cluster().info(v1::InfoRequest {}).await.is_ok_and(|info| {
-            info.get_ref().held_back.iter().any(|it| it == Former::VolumeTable.text())
-        })
 }
 
 /// Returns the volumes of all nodes, and warnings.

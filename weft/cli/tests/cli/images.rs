@@ -345,8 +345,7 @@ async fn volumes() {
         ("volume inspect nope", 1, "[]\n".into()),
         ("volume create --label a=b -o type=tmpfs db", 0, "db\n".into()),
         ("volume create", 0, format!("{}\n", "f".repeat(64))),
-        // The daemon ignores the driver, as those of 0.2.0 do.
-        ("volume create -d rexray db", 1, String::new()),
+        ("volume create -d rexray db", 0, "db\n".into()),
         ("volume rm data busy", 1, "data\n".into()),
         ("volume prune -f", 0, "Deleted Volumes:\n0123\n\nTotal reclaimed space: 2kB\n".into()),
     ];

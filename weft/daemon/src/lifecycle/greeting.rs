@@ -10,7 +10,7 @@ use futures::{StreamExt as _, stream::FuturesUnordered};
 use tokio::{io::AsyncWriteExt as _, net::TcpListener};
 use tonic::{Code, Status, transport::Channel};
 use weft_identity::{HostPort, JoinToken};
-use weft_model::{NodeId, object::PUBLIC_ADDRESSES, schema::release};
+use weft_model::NodeId;
 use weft_proto::{
     convert::status::hinted,
     v1::{
@@ -37,13 +37,13 @@ pub(super) struct Contact<'a> {
 }
 
 impl Contact<'_> {
-    /// Lets the manager try to reach this node. One before 0.3.0 cannot.
+    /// Lets the manager try to reach this node.
     pub(super) async fn greet(
         &self,
         own: &OwnAddresses,
         listener: &TcpListener,
         machine: String,
-    ) -> Result<Option<GreetResponse>, Status> {
+    ) -> Result<GreetResponse, Status> {
         let nonce: [u8; 16] = rand::random();
         let request = GreetRequest {
             token: self.token.to_string(),
@@ -57,17 +57,7 @@ impl Contact<'_> {
             greeted = with_deadline(self.remote, client.greet(request)) => greeted,
             never = answer_with(listener, nonce) => match never {},
         };
-        match greeted {
-            Ok(greeting) => Ok(Some(greeting.into_inner())),
-            Err(status) if status.code() != Code::Unimplemented => Err(status),
-            Err(_) if own.public.is_none() => Ok(None),
-            Err(_) => {
-                let first = release(PUBLIC_ADDRESSES);
-                let message = format!("a public address needs Weft {first} on every node");
-                let hint = format!("upgrade Weft on the manager at {}", self.remote);
-                Err(hinted(Code::FailedPrecondition, message, Some(&hint)))
-            }
-        }
+        Ok(greeted?.into_inner())
     }
 
     /// Returns an address of a manager in the cluster's IP version, if `own` has the other one.
@@ -229,7 +219,7 @@ fn settle(own: &mut OwnAddresses, greeting: &GreetResponse) -> Result<Option<Str
     let at_local = greeting.addr_error.is_empty();
     let at_public = public.filter(|_| greeting.public_addr_error.is_empty());
     let is_shared = greeting.holder_connected || (greeting.addr_taken && translated.is_some());
-    if !is_given && greeting.supports_public {
+    if !is_given {
         let chosen = at_public.filter(|_| !at_local || is_shared);
         if let Some(address) = chosen.or_else(|| is_shared.then(|| placeholder(local))) {
             own.public = own.public.at(address, own.local);
@@ -243,13 +233,7 @@ fn settle(own: &mut OwnAddresses, greeting: &GreetResponse) -> Result<Option<Str
     }
     let cause = match (public, at_public) {
         (Some(public), None) => format!("at {public}: {}", greeting.public_addr_error),
-        (Some(public), Some(_)) => {
-            format!(
-                "at {local}, and {public} needs Weft {} on every node",
-                release(PUBLIC_ADDRESSES)
-            )
-        }
-        (None, _) => format!("at {local}: {}", greeting.addr_error),
+        (Some(_), Some(_)) | (None, _) => format!("at {local}: {}", greeting.addr_error),
     };
     let message = format!("the manager cannot connect to this node {cause}");
     let port = public.unwrap_or(local).port();

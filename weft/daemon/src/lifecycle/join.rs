@@ -93,8 +93,8 @@ pub async fn join(node: &Arc<Node>, request: JoinRequest) -> Result<JoinResponse
     }
     let mut contact = Contact { channel, remote: &remote, token: &token };
     let mut greeting = contact.greet(&own, &listener, node.machine().to_owned()).await?;
-    if let Some(first) = greeting.as_ref().filter(|_| request.advertise_addr.is_empty())
-        && let Some(better) = contact.in_cluster_family(&own, first).await
+    if request.advertise_addr.is_empty()
+        && let Some(better) = contact.in_cluster_family(&own, &greeting).await
         && let Some(source) = addresses::source_towards(&better)
     {
         drop(listener);
@@ -109,9 +109,7 @@ pub async fn join(node: &Arc<Node>, request: JoinRequest) -> Result<JoinResponse
             .iter()
             .map(|it| format!("this node reaches the managers through the proxy {}", it.address)),
     );
-    if let Some(greeting) = &greeting {
-        notes.extend(contact.conclude(&mut own, greeting).await?);
-    }
+    notes.extend(contact.conclude(&mut own, &greeting).await?);
     let mut ask = IssueCertificateRequest {
         token: token.to_string(),
         csr,
@@ -123,8 +121,8 @@ pub async fn join(node: &Arc<Node>, request: JoinRequest) -> Result<JoinResponse
     // A node in another network may have joined with the same private address since the greeting.
     if issued.as_ref().is_err_and(|status| status.code() == Code::FailedPrecondition)
         && own.public.address.is_none()
-        && let Some(greeting) = contact.greet(&own, &listener, node.machine().to_owned()).await?
     {
+        let greeting = contact.greet(&own, &listener, node.machine().to_owned()).await?;
         contact.conclude(&mut own, &greeting).await?;
         if own.public.address.is_some() {
             ask.description = Some(convert::node::description(&describe(node, &own)?));

@@ -9,7 +9,7 @@ use std::{
 
 use futures::future::join_all;
 use rand::seq::SliceRandom as _;
-use tonic::{Code, Status};
+use tonic::Status;
 use weft_identity::member_channel;
 use weft_model::{Assignments, NodeId};
 use weft_proto::v1::{
@@ -114,8 +114,7 @@ async fn reaches(
             ask(joined, other, former).await.is_ok_and(|reply| reply.answers_at_source)
         }
         Ok(reply) => reply.answers_at_addr,
-        // A node before 0.3.0 shows only that there is a way to it.
-        Err(status) => status.code() == Code::Unimplemented,
+        Err(_) => false,
     }
 }
 

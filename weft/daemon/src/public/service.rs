@@ -13,7 +13,6 @@ use weft_manager::{
     gate::{Caller, Origin},
     manager::Manager,
 };
-use weft_model::{object::PUBLIC_ADDRESSES, schema::release};
 use weft_proto::{
     convert::{
         node::role,
@@ -77,7 +76,7 @@ impl AddressService for AddressApi {
             addr_error: at_own.err().unwrap_or_default(),
             public_addr_error: at_public.err().unwrap_or_default(),
             managers: manager_peers(&state),
-            supports_public: state.supports(PUBLIC_ADDRESSES),
+            supports_public: true,
             addr_taken: holder.is_some() || state.removed_nodes().any(|node| node.address == own),
             extra_port: self.node()?.settings().extra_port.map_or(0, u32::from),
             data_path_ipv6: (state
@@ -109,10 +108,6 @@ impl AddressService for AddressApi {
             }
             None if addresses::is_own(address.ip())? => {
                 Some(format!("{} is on another interface of the manager", address.ip()))
-            }
-            None if !manager.view().supports(PUBLIC_ADDRESSES) => {
-                let first = release(PUBLIC_ADDRESSES);
-                Some(format!("a public address needs Weft {first} on every node"))
             }
             None => None,
         };

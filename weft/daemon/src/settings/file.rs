@@ -61,7 +61,7 @@ pub struct File {
     pub default_address_pool: Vec<String>,
     pub publish_respects_host_firewall: Option<bool>,
     pub open_cluster_ports: Option<bool>,
-    #[expect(dead_code, reason = "has no effect, but files of release 0.2.0 may set it")]
+    #[expect(dead_code, reason = "has no effect, but files may set it")]
     pub fast_path: Option<bool>,
     pub preload_vips: Option<bool>,
     pub flows: Option<bool>,

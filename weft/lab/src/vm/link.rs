@@ -11,7 +11,7 @@ use tokio::{
 };
 
 /// The agent sends this first, because data for a port that is not open yet can get lost. The
-/// agents of 0.4.0 send only its last byte.
+/// agent on the disk of an existing VM may send only its last byte.
 pub(super) const HELLO: &[u8] = b"weft lab agent!";
 /// The first bytes of a client of HTTP/2.
 pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";

@@ -15,7 +15,7 @@ pub struct Vm {
     pub has_daemon: bool,
 }
 
-/// Without a tag, because the plans of earlier releases have a bare recipe.
+/// Without a tag, because a stored plan has a bare recipe.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum Image {

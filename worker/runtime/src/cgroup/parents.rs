@@ -19,15 +19,13 @@ use weft_model::spec::ContainerSpec;
 use super::super::ContainerId;
 use super::limits::{Version, set, set_devices, wanted};
 use super::mounted::{DAEMON_LEAF, Dirs, Mounted};
-use super::{Applied, Controller, Devices, REMOVE_DEADLINE, REMOVE_POLL, cpuset, tree};
+use super::{Applied, Controller, Devices, REMOVE_DEADLINE, REMOVE_POLL, cpuset};
 
 /// Cgroup at the top. A daemon with another run directory appends a hash of it.
 const NAME: &str = "weft";
 const RUN_DIR: &str = "/run/weft";
 /// Cgroup of shims and other helper processes that outlive the daemon.
 const HELPERS: &str = "weft-shims";
-/// Cgroup that version 0.1.0 used for the userspace WireGuard process.
-const OLD_WIRE: &str = "weft-wire";
 /// Attempts to create a cgroup that another process keeps removing.
 const TRIES: usize = 5;
 /// How long processes may keep starting others while they are moved.
@@ -185,33 +183,6 @@ impl Parents {
         Ok(())
     }
 
-    /// Whether these cgroups are inside the daemon's service, where version 0.1.0 created them.
-    pub(crate) fn are_misplaced(&self, applied: &Applied) -> bool {
-        let Some(service) = &self.service else { return false };
-        let own = service.all();
-        applied.dirs.iter().any(|dir| own.iter().any(|own| dir.parent() == Some(own)))
-    }
-
-    /// Moves a container into new cgroups at the current location, with its limits.
-    ///
-    /// # Errors
-    /// If the container has created child cgroups, or keeps starting processes in the old ones.
-    pub(crate) fn take_over(
-        &self,
-        id: &ContainerId,
-        spec: &ContainerSpec,
-        devices: &Devices,
-        old: &Applied,
-    ) -> io::Result<Applied> {
-        if old.dirs.iter().any(|dir| !tree::children(dir).is_empty()) {
-            return Err(io::ErrorKind::DirectoryNotEmpty.into());
-        }
-        let new = self.create(id, spec, devices);
-        move_all(&old.dirs, &new.dirs)?;
-        old.dirs.iter().try_for_each(fs::remove_dir)?;
-        Ok(new)
-    }
-
     /// Enables a controller for the cgroups of version 2 in `self.dirs`.
     fn enable(&self, controller: Controller) -> io::Result<()> {
         let Some(parent) = &self.dirs.v2 else { return Err(missing()) };
@@ -262,18 +233,15 @@ impl Parents {
         }
     }
 
-    /// Moves processes that an earlier daemon, such as version 0.1.0, left in the service's cgroup.
+    /// Moves processes that an earlier daemon has left in the service's cgroup.
     pub(crate) fn clear_service(&self) {
         let Some(own) = self.service.as_ref().and_then(|service| service.v2.as_ref()) else {
             return;
         };
-        for old in [DAEMON_LEAF, OLD_WIRE].map(|name| own.join(name)) {
-            for pid in processes(&old) {
-                self.hold(pid);
-            }
-            // Fails if it does not exist, or still has a process that could not be moved.
-            let _ = fs::remove_dir(old);
-        }
+        let old = own.join(DAEMON_LEAF);
+        processes(&old).into_iter().for_each(|pid| self.hold(pid));
+        // Fails if it does not exist, or still has a process that could not be moved.
+        let _ = fs::remove_dir(old);
     }
 
     /// Removes unused cgroups, after the given process has left them.

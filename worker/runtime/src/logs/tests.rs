@@ -19,7 +19,7 @@ fn encoded(file: u16, flags: u8, data: &[u8]) -> Vec<u8> {
     [&time[..], &length, &[1], &file.to_le_bytes(), &[flags], data].concat()
 }
 
-/// Returns records as shims of 0.2.0 write them.
+/// Returns records without a number and flags.
 fn records(texts: &[&str]) -> Vec<u8> {
     texts.iter().flat_map(|text| encoded(0, 0, text.as_bytes())).collect()
 }

@@ -17,7 +17,7 @@ use tokio::{
     signal::unix::{SignalKind, signal},
     time::{Instant, sleep, timeout},
 };
-use tonic::{Code, Status};
+use tonic::Status;
 use weft_identity::{Identity, LiveIdentity};
 use weft_model::{TaskId, TaskState, command::TaskReport, object::DAEMON_GRACE};
 use weft_proto::convert::status::is_not_member;
@@ -138,11 +138,6 @@ impl Watch {
                 Ok(remaining)
             }
             Err(status) if is_not_member(&status) => Ok(None),
-            // This manager or the leader is of an earlier release.
-            Err(status) if status.code() == Code::Unimplemented => {
-                self.managers.remove(0);
-                Err(status)
-            }
             Err(status) => {
                 self.managers.rotate_left(1);
                 Err(status)

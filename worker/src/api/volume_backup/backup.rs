@@ -160,9 +160,9 @@ impl Backup {
     async fn decide_without_managers(&mut self, failure: &Status) -> Result<(), Status> {
         let unasked =
             format!("the managers could not be asked before the stop: {}", failure.message());
-        // Managers before 0.5.0 know no members.
-        let is_guarded = !self.force && failure.code() != Code::Unimplemented;
-        if is_guarded && let Some(member) = users::member(&self.sources, &self.volume.name).await? {
+        if !self.force
+            && let Some(member) = users::member(&self.sources, &self.volume.name).await?
+        {
             tracing::info!(
                 volume = self.volume.name,
                 task = member.name,

@@ -36,7 +36,7 @@ pub(super) fn untested(member: &Member) -> impl Iterator<Item = Finding> {
         Finding::warning(
             "underlay",
             format!("the UDP ports of node {name} were not tested"),
-            "the managers could not call it, as they must for logs and exec, or it runs Weft 0.1.0",
+            "the managers could not call it, as they must for logs and exec",
             format!("on {name}: weft doctor"),
         )
     })

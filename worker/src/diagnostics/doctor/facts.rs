@@ -117,8 +117,6 @@ pub struct Daemon {
     pub forks: Vec<(String, String)>,
     /// Files of containers that are missing from the node's log.
     pub lost: Vec<PathBuf>,
-    /// Behaviour of 0.2.0 that the setting `compatibility` keeps.
-    pub held_back: Vec<&'static str>,
     /// Paths between any two nodes, with a hint and whether they have a detour; only on a manager.
     pub broken_paths: Vec<(String, String, bool)>,
     /// The problems of `weft top` that no other check finds.

@@ -158,7 +158,7 @@ pub fn text(mut families: Vec<Family>) -> Result<String, fmt::Error> {
 }
 
 /// Returns a line with `{}` after the name of a series without labels. The library leaves the braces
-/// out, but earlier releases wrote them, and scripts match them.
+/// out, but scripts match them.
 fn with_braces(line: &str) -> String {
     match line.split_once(' ') {
         Some((name, value)) if name != "#" && !name.contains('{') => {

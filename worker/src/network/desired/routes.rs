@@ -93,7 +93,7 @@ fn certificates(hosts: &[&HostItem]) -> Vec<Certificate> {
 }
 
 fn certificate(text: String) -> Certificate {
-    // Release 0.3.0 has accepted texts with a damaged section that the edge does not see.
+    // A stored text may have a damaged section that the edge does not see.
     let pem = if pem::certificates(&text).is_ok() { pem::tidy(&text) } else { text };
     Certificate { hosts: Vec::new(), chain: pem.clone(), key: pem }
 }

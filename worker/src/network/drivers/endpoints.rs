@@ -14,7 +14,6 @@ use weft_overlay::{
     Mac, NetnsRef,
     kernel::moved::{self, Interface},
 };
-use weft_proto::compatibility::{Former, host_keeps};
 use weft_proto::v1;
 
 use super::records::{EndpointRecord, Stage, owner_of};
@@ -207,9 +206,10 @@ impl NetworkDrivers {
         let reply = self.advance(&plugin, &mut record, Stage::Joined, "Join", request).await?;
         let reply: Joined = plugin.parse(reply)?;
         let (source, prefix) = (&reply.interface_name.src_name, &reply.interface_name.dst_prefix);
+        let chosen = self.records().choose_ifname(&record.owner, prefix);
         if source.is_empty() {
             record.ifname.clear();
-        } else if let Some(name) = self.ifname_for(&record, prefix) {
+        } else if let Some(name) = chosen {
             record.ifname = name;
         }
         let lent = self.lend(&plugin, &mut record, wanted, source, &reply).await;
@@ -219,13 +219,6 @@ impl NetworkDrivers {
             let _ = self.records().end(record.endpoint);
         }
         lent
-    }
-
-    /// Networks of 0.2.0 have no record. Their containers may rely on `ethN`.
-    fn ifname_for(&self, record: &EndpointRecord, prefix: &str) -> Option<String> {
-        let records = self.records();
-        records.network(record.network).filter(|_| !host_keeps(Former::PluginInterfaces))?;
-        records.choose_ifname(&record.owner, prefix)
     }
 
     /// Moves the driver's interface, if any, into the sandbox, and gives the sandbox a way out.

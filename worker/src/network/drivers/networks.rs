@@ -106,23 +106,15 @@ impl NetworkDrivers {
         line.note(created)
     }
 
-    /// Prepares the removal of a local network. Returns whether it had no record, like those of 0.2.0.
-    pub(crate) fn record_local(&self, network: &PluginNetwork) -> bool {
+    /// Prepares the removal of a local network. Its driver is told only of one that has a record.
+    pub(crate) fn record_local(&self, network: &PluginNetwork) {
         let mut records = self.records();
-        let is_old = records.network(network.id).is_none();
-        if is_old && let Err(error) = records.save_network(&network.record(true)) {
+        if records.network(network.id).is_none()
+            && let Err(error) = records.save_network(&network.record(true))
+        {
             tracing::warn!(%error, "failed to record the network of a plugin");
         }
         self.used.notify_one();
-        is_old
-    }
-
-    /// Undoes [`Self::record_local`] for a network of 0.2.0 that stays, so that it is still known as
-    /// one.
-    pub(crate) fn keep_old(&self, network: &PluginNetwork) {
-        if self.own().network(network.id).is_some() {
-            self.records().forget_network(network.id);
-        }
     }
 
     /// Tells its driver that a network is no longer in the node's own state.

@@ -23,7 +23,6 @@ const NETWORKS: &str = "local/plugin-networks";
 pub(super) enum Stage {
     Unknown,
     Created,
-    /// Also the stage in the records of 0.2.0.
     #[default]
     Joined,
     Programmed,
@@ -230,7 +229,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn endpoint_of_0_2_0_is_left_and_deleted() {
+    fn endpoint_without_a_stage_is_left_and_deleted() {
         let (state, id) = (tempfile::tempdir().unwrap(), AttachmentId::from_bytes([2; 32]));
         let old = serde_json::json!({
             "plugin": "toy", "network": NetworkId::from_bytes([1; 32]), "endpoint": id,

@@ -210,7 +210,7 @@ impl Summary {
 /// Returns the settings with what the image and the node have added.
 fn settings(container: &v1::Container) -> (Config, HostConfig) {
     let run = container.run.as_ref();
-    // 0.1.0 only reports the spec in `run`.
+    // Before the runtime has the container, there is only the spec that was asked for.
     let spec = container.spec.clone().or_else(|| run?.container.clone()).unwrap_or_default();
     let cmd = container.args.strip_prefix(&spec.entrypoint[..]).unwrap_or(&container.args).to_vec();
     let (given, mut host) = show::settings(spec, run);

@@ -42,7 +42,6 @@ pub fn text(info: &v1::InfoResponse) -> String {
     if !info.wireguard.is_empty() {
         text.line(0, "WireGuard", &info.wireguard);
     }
-    // 0.1.0 reports none of these.
     if !info.log_driver.is_empty() {
         text.line(0, "Images", info.images);
         text.line(0, "Logging Driver", &info.log_driver);

@@ -1,7 +1,8 @@
 //! The logins for ssh that were last used for nodes.
 //!
 //! A host that has restored a backup has the ID of a node, which may still run elsewhere. So a login is
-//! saved under `ID@HOSTNAME/ADDRESS` too. The plain ID is what 0.4.0 reads and writes.
+//! saved under `ID@HOSTNAME/ADDRESS` too. The plain ID has the last login of any such host, and
+//! `ID@` one whose host is not known.
 
 use std::{collections::BTreeMap, net::SocketAddr};
 
@@ -18,13 +19,7 @@ impl Logins {
     }
 
     pub(super) fn insert(&mut self, host: &v1::InfoResponse, login: String) {
-        let any_place = format!("{}@", host.node_id);
-        let is_placed = self.0.keys().any(|key| key.starts_with(&any_place));
-        let former = self.0.insert(host.node_id.clone(), login.clone());
-        // 0.4.0 has not recorded which host its login leads to.
-        if let Some(former) = former.filter(|former| !is_placed && *former != login) {
-            self.0.insert(any_place, former);
-        }
+        self.0.insert(host.node_id.clone(), login.clone());
         self.0.insert(key(&host.node_id, &host.hostname, &host.node_addr), login);
     }
 
@@ -60,10 +55,10 @@ mod tests {
 
     #[test]
     fn restored_copy_does_not_take_the_login_of_its_original() {
-        let mut of_this_release = Logins::default();
-        of_this_release.insert(&host(1), "root@n1".to_owned());
-        let of_0_4 = serde_json::from_str(r#"{"abc": "root@n1"}"#).unwrap();
-        for mut logins in [of_this_release, of_0_4] {
+        let mut of_known_host = Logins::default();
+        of_known_host.insert(&host(1), "root@n1".to_owned());
+        let of_any_host = serde_json::from_str(r#"{"abc": "root@n1", "abc@": "root@n1"}"#).unwrap();
+        for mut logins in [of_known_host, of_any_host] {
             logins.insert(&host(4), "root@n4".to_owned());
             assert_eq!([login(&logins, 1), login(&logins, 4)], ["root@n1", "root@n4"]);
         }

@@ -1,12 +1,10 @@
 //! What a context has learned of its cluster and of the managers.
 
-use std::{collections::BTreeMap, fs};
-
 use serde::{Deserialize, Serialize};
 use weft_client::Client;
 use weft_proto::v1;
 
-use super::{file, logins};
+use super::logins;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -21,6 +19,9 @@ pub(super) struct Known {
     pub stand_in: Option<StandIn>,
     /// Whether a command of this context has taken its host out of the cluster.
     pub has_left: bool,
+    /// Whether the record may be that of a removed context with the same host.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_unconfirmed: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -30,12 +31,6 @@ pub(super) struct StandIn {
 }
 
 impl Known {
-    /// Returns the record that 0.4.0 kept for a host. It may be that of a removed context.
-    pub(super) fn of_host(host: &str) -> Option<Self> {
-        let text = fs::read(file()?.with_file_name("managers.json")).ok()?;
-        serde_json::from_slice::<BTreeMap<String, Self>>(&text).ok()?.remove(host)
-    }
-
     /// Takes in what a daemon of the cluster has answered. `own` is the context's host.
     pub(super) async fn learn(&mut self, client: &Client, info: &v1::InfoResponse, own: &str) {
         self.cluster.clone_from(&info.cluster_id);

@@ -25,8 +25,8 @@ pub struct Selected {
 }
 
 impl Selected {
-    pub(super) fn new(name: String, saved: Option<Known>, host: &str) -> Self {
-        let known = saved.clone().or_else(|| Known::of_host(host)).unwrap_or_default();
+    pub(super) fn new(name: String, saved: Option<Known>) -> Self {
+        let known = saved.clone().unwrap_or_default();
         Self { name, saved, known }
     }
 
@@ -64,8 +64,8 @@ impl Selected {
                     false => (Ok(client), Home::Node(info.node_id)),
                 }
             }
-            // A record of 0.4.0 does not tell which of the two clusters is meant.
-            Ok((_, info)) if self.saved.is_none() && info.cluster_active => {
+            // It is not known which of the two clusters is meant.
+            Ok((_, info)) if self.known.is_unconfirmed && info.cluster_active => {
                 return Err(self.refusal(own, &info));
             }
             Ok((_, info)) => {
@@ -91,8 +91,9 @@ impl Selected {
             let why =
                 if let Home::Away(why) = &home { why } else { &format!("{own} is no manager") };
             self.warn(&format!("using {host}: {why}"), err);
-            // Only the host itself, or a certificate, confirms a record of 0.4.0.
-            if self.saved.is_some() || own.starts_with("tcp://") {
+            // Only the host itself, or a certificate, confirms a record.
+            if !self.known.is_unconfirmed || own.starts_with("tcp://") {
+                self.known.is_unconfirmed = false;
                 self.known.stand_in = Some(StandIn { host, since: Timestamp::now() });
                 self.save();
             }
@@ -136,6 +137,7 @@ impl Selected {
         }
         self.known.cluster.clone_from(&info.cluster_id);
         self.known.has_left = false;
+        self.known.is_unconfirmed = false;
         self.known.stand_in = None;
         // Commands about the host must not wait for a leader.
         if scope == Scope::Cluster {

@@ -4,7 +4,7 @@ use std::{io::Read as _, sync::atomic::Ordering, time::Duration};
 
 use tokio::{sync::mpsc, task::spawn_blocking};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Code, Status};
+use tonic::Status;
 use weft_client::{Client, call, retry};
 use weft_docker_types::text::{escape::one_line, size::human};
 use weft_image::{
@@ -86,11 +86,7 @@ impl<'a> Destination<'a> {
         image: &Packed,
         context: &mut Context<'_>,
     ) -> Result<String> {
-        let refused = |status: Status| match status.code() {
-            Code::Unimplemented => CliError::refused(what, "the daemon is older than 0.3.0")
-                .or_hint("upgrade it, or use weft load"),
-            _ => self.client.refused(what, &status).into(),
-        };
+        let refused = |status: Status| CliError::from(self.client.refused(what, &status));
         let mut answer = offer(self.client, image, self.built).await.map_err(refused)?;
         let (mut printer, mut bytes, count) =
             (Printer::new(context.terminal.err), 0, answer.missing.len());
@@ -193,9 +189,6 @@ impl<'a> Destination<'a> {
                     continue;
                 }
                 Ok(_) => "it cannot get the layers from other nodes".to_owned(),
-                Err(status) if status.code() == Code::Unimplemented => {
-                    "it is older than 0.3.0".to_owned()
-                }
                 Err(status) => status.message().to_owned(),
             };
             failures += 1;

@@ -1,6 +1,5 @@
 //! Pins the images of services, and passes on the user's registry credentials.
 
-use tonic::Code;
 use weft_client::{Client, retry};
 use weft_docker_types::text::escape::one_line;
 use weft_model::spec::ROOTFS;
@@ -77,11 +76,7 @@ pub async fn resolve(
         service: service.to_owned(),
     };
     let answer = retry!(client, service_images.resolve(request));
-    let answer = match answer.await {
-        // Release 0.1.0 says why it refuses the image when it gets the spec.
-        Err(status) if status.code() == Code::Unimplemented => v1::ResolveImageResponse::default(),
-        answer => answer.map_err(|status| client.refused(what, &status))?,
-    };
+    let answer = answer.await.map_err(|status| client.refused(what, &status))?;
     if answer.missing && missing == Missing::Refuse {
         let why = format!("image {} was not found in the registry or on any node", one_line(image));
         let hint = "check the name, or push the image; to deploy before it exists, use \

@@ -75,12 +75,6 @@ pub async fn run(client: &Client, args: &RebootArgs, context: &mut Context<'_>) 
     reboot.check_nodes(&all)?;
     for (index, (_, node)) in order.iter().enumerate() {
         let plan = reboot.plan(node).await?;
-        if !plan.moves.is_empty() {
-            warn(
-                &format!("a leader before 0.5.0 moves the volumes of {} away", node.hostname),
-                context,
-            );
-        }
         plan.interruptions.iter().for_each(|text| warn(text, context));
         unnamed_volumes::of_node(client, &node.id, context).await?;
         // The other nodes wait for the one at which the last run was interrupted.

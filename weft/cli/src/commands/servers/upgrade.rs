@@ -125,6 +125,7 @@ impl Upgrade<'_> {
     /// Checks the cluster and the hosts, and prints those that need nothing.
     async fn inspect(&self, source: &mut Source, context: &mut Context<'_>) -> Result<Work> {
         let nodes = health::nodes(self.manager()?).await?;
+        check::upgradable(WHAT, &nodes)?;
         let releases = self.servers.iter().map(|server| {
             health::node_of(server, &nodes)?;
             source.release(server.name(), &server.facts)

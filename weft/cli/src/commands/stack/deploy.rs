@@ -19,7 +19,7 @@ use crate::{
         Context,
         converge::{self, Goal, Target},
         image::pin,
-        leader, route, service, service_plan, unnamed_volumes,
+        route, service, service_plan, unnamed_volumes,
     },
     error::{CliError, Result},
     stack_file::Deployment,
@@ -42,7 +42,6 @@ pub async fn deploy(
 /// Takes the request out of a deployment, completes all but its ID, and warns of data that it loses.
 pub(super) async fn finish(
     client: &Client,
-    what: &str,
     deployment: &mut Deployment,
     before: &Services,
     flags: &DeployFlags,
@@ -69,15 +68,6 @@ pub(super) async fn finish(
     notices::release(context)?;
     request.plan = flags.plan;
     request.pause_after = flags.pause_after.unwrap_or(0);
-    // An earlier leader may skip these.
-    let mut essential = v1::DeployStackRequest {
-        image_configs: Vec::new(),
-        left_out: Vec::new(),
-        host_node_id: String::new(),
-        ..request.clone()
-    };
-    essential.services.iter_mut().for_each(|spec| spec.in_project = false);
-    leader::check_understands(client, what, "DeployStackRequest", &essential).await?;
     request.schema_level = weft_proto::convert::level::LEVEL;
     request.refuse_if_stuck = !flags.wait.detach;
     Ok(request)
@@ -92,7 +82,7 @@ pub(super) async fn send(
     flags: &DeployFlags,
     context: &mut Context<'_>,
 ) -> Result<Deployed> {
-    let mut request = finish(client, what, &mut deployment, &before, flags, context).await?;
+    let mut request = finish(client, &mut deployment, &before, flags, context).await?;
     request.request_id = request_id();
     let answer = retry!(client, stacks.deploy(request.clone()));
     let refused = |status: tonic::Status| {
@@ -130,7 +120,6 @@ fn warnings(change: &v1::StackChange, is_plan: bool, cause: &str) -> Vec<String>
 pub struct Deployed {
     request: v1::DeployStackRequest,
     before: Services,
-    /// Empty with managers before 0.5.0.
     expected: v1::WaitDeploymentRequest,
     /// IDs of the objects that are removed, now or later.
     pruned: Vec<String>,

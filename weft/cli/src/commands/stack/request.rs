@@ -50,7 +50,7 @@ pub(super) async fn print(
     flags: &DeployFlags,
     context: &mut Context<'_>,
 ) -> Result {
-    let request = deploy::finish(client, WHAT, &mut deployment, before, flags, context).await?;
+    let request = deploy::finish(client, &mut deployment, before, flags, context).await?;
     let text = serde_json::to_string_pretty(&json::of_deployment(&request));
     context.line(&text.map_err(|error| CliError::refused(WHAT, error))?)
 }

@@ -1,6 +1,5 @@
 //! Finds the copy of a volume that a backup or restore is meant for, and never chooses among several.
 
-use tonic::Code;
 use weft_client::{Client, call, retry};
 use weft_proto::v1;
 
@@ -82,8 +81,7 @@ impl<'a> Copies<'a> {
             Ok(found) => found,
             Err(status) => {
                 // This node's copy may be an old one, unless it is bound.
-                let has_bindings = status.code() != Code::Unimplemented;
-                if has_bindings && !local(client, name).await.is_some_and(|it| it.bound) {
+                if !local(client, name).await.is_some_and(|it| it.bound) {
                     return Err(client.refused(what, &status).into());
                 }
                 v1::LocateVolumeResponse::default()

@@ -89,7 +89,8 @@ const SERVICE_FLAGS_LACK: &[(&str, &str)] = &[
 #[test]
 fn flags_of_service_create_set_every_field() {
     let arrived = flags(SERVICE_FLAGS).map(|flags| created(&flags, &[IMAGE, COMMAND]));
-    let files = "weft/cli/src/commands/service_spec.rs, with its flag in SERVICE_FLAGS of the sample";
+    let files =
+        "weft/cli/src/commands/service_spec.rs, with its flag in SERVICE_FLAGS of the sample";
     Syntax { name: "weft service create", files, lacks: SERVICE_FLAGS_LACK }
         .check(&services(), &arrived);
 }
@@ -117,7 +118,8 @@ fn flags_of_service_update_set_every_field() {
         service_spec::update(&mut spec, &changes, |_| None).unwrap();
         spec
     });
-    let files = "weft/cli/src/commands/service_spec.rs, with its flag in SERVICE_FLAGS of the sample";
+    let files =
+        "weft/cli/src/commands/service_spec.rs, with its flag in SERVICE_FLAGS of the sample";
     Syntax { name: "weft service update", files, lacks: SERVICE_FLAGS_LACK }
         .check(&services(), &arrived);
 }

@@ -25,16 +25,6 @@ fn containers_are_in_the_daemons_cgroup_without_service_manager_or_writable_top(
 }
 
 #[test]
-fn cgroups_of_0_1_0_inside_a_service_are_misplaced() {
-    let below = |dir: &str| Applied { dirs: vec![dir.into()], ..Applied::default() };
-    let parents = Parents::parse(UNIFIED, SERVICE);
-    let old = below("/sys/fs/cgroup/system.slice/weft.service/weft-c1");
-    assert!(parents.are_misplaced(&old));
-    assert!(!parents.are_misplaced(&below("/sys/fs/cgroup/weft/weft-c1")));
-    assert!(!Parents::parse(UNIFIED, "0::/\n").are_misplaced(&below("/sys/fs/cgroup/weft-c1")));
-}
-
-#[test]
 fn each_run_directory_has_its_own_cgroup() {
     assert_eq!(name(Path::new("/run/weft")), "weft");
     let other = name(Path::new("/tmp/lab/run"));
@@ -133,20 +123,16 @@ fn lost_limits_are_restored() {
 }
 
 #[test]
-fn container_moves_out_of_the_service_with_its_limits() {
+fn cgroups_outside_of_the_service_stay_while_they_are_used() {
     let scratch = Scratch::new("move");
     let id = ContainerId::new("c1").expect("id");
     let (main, shim) = (Sleeper::new(), Sleeper::new());
-    let old = scratch.parents(false).create(&id, &limited(), &Devices::Only(Vec::new()));
-    assert!(!old.dirs.is_empty(), "no cgroup was created");
-    for dir in &old.dirs {
+    let parents = scratch.parents(true);
+    let new = parents.create(&id, &limited(), &Devices::Only(Vec::new()));
+    assert!(!new.dirs.is_empty(), "no cgroup was created");
+    for dir in &new.dirs {
         fs::write(dir.join("cgroup.procs"), main.pid().to_string()).expect("it joins");
     }
-    let parents = scratch.parents(true);
-    assert!(parents.are_misplaced(&old));
-    let new =
-        parents.take_over(&id, &limited(), &Devices::Only(Vec::new()), &old).expect("it moves");
-    assert!(old.dirs.iter().all(|dir| !dir.exists()));
     assert!(new.dirs.iter().all(|dir| processes(dir) == [main.pid()]), "{new:?}");
     assert_eq!(fs::read_to_string(pids_limit(&new)).expect("a limit"), "50\n");
 

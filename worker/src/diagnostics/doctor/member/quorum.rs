@@ -14,7 +14,7 @@ pub(super) fn cluster_time(quorum: &Quorum) -> Option<Finding> {
     if let Some(gap) = quorum.ahead {
         let text = format!("the cluster's time is {} ahead of this manager's clock", span(gap));
         let why = "restarts, updates and schedules wait while it is ahead of the leader's clock; the \
-                   leader sets it back once all nodes run Weft 0.4.0 or later";
+                   leader sets it back";
         return Some(Finding::problem("clock", text, why, format!("weft node ls; {fix}")));
     }
     let (ago, gap) = quorum.rewound.filter(|(ago, _)| *ago < REWIND_SHOWN)?;

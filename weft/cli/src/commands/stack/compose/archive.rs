@@ -82,7 +82,7 @@ pub(super) fn pack(root: &Path, holes: &BTreeMap<PathBuf, Hole>) -> io::Result<V
     compress(&archive.into_inner()?)
 }
 
-/// Gives the same bytes as earlier releases; other bytes would replace the tasks that use the config.
+/// Must always give the same bytes; other bytes would replace the tasks that use the config.
 /// `zstd::encode_all` does not, because it writes the size into the frame.
 fn compress(mut archive: &[u8]) -> io::Result<Vec<u8>> {
     let mut encoder = zstd::Encoder::new(Vec::new(), LEVEL)?;

@@ -9,7 +9,7 @@ use weft_client::{Client, call};
 use weft_docker_types::json::service::{is_job, replicas};
 use weft_model::{
     spec::{ROOTFS, SHARED_LABEL},
-    stack::{self, HOST, ON_EVERY_HOST, UNNAMED},
+    stack::{self, ON_EVERY_HOST, UNNAMED},
 };
 use weft_proto::v1;
 
@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     commands::{Context, unnamed_volumes::credentials_for},
-    error::{CliError, Result},
+    error::Result,
 };
 
 /// End of the name of a volume that each replica has for itself.
@@ -99,51 +99,6 @@ pub(super) fn name_volumes(
         ));
     }
     lines
-}
-
-/// Keeps a service that uses paths, devices or the network of its host on one node, while the
-/// managers cannot bind it because a node runs 0.4.0.
-pub(super) fn keep_with_host(
-    spec: &mut v1::ServiceSpec,
-    present: &[&v1::ServiceSpec],
-    own: Option<&str>,
-) -> Option<Result<String>> {
-    let binds =
-        mounts_of(spec).iter().filter(|it| it.r#type == "bind").map(|it| it.source.as_str());
-    let devices =
-        spec.container.iter().flat_map(|it| &it.devices).filter_map(|it| it.split(':').next());
-    let network = spec.networks.iter().filter(|it| it.network == "host").map(|_| "network");
-    let used =
-        binds.chain(devices).chain(network).find(|it| !ON_EVERY_HOST.contains(it))?.to_owned();
-    replicas(spec)?;
-    let constraints = &mut spec.placement.get_or_insert_default().constraints;
-    if constraints.iter().any(|it| it.starts_with("node.") || it.starts_with("engine.")) {
-        return None;
-    }
-    let Some(host) = present.iter().find_map(|it| it.labels.get(HOST)).map(String::as_str).or(own)
-    else {
-        let why = format!("uses {used} of the context's host, which is down or no manager");
-        let hint = "choose its node with the constraint node.hostname==NAME";
-        return Some(Err(CliError::refused(&spec.name, why).or_hint(hint)));
-    };
-    constraints.push(format!("node.hostname=={host}"));
-    spec.labels.insert(HOST.to_owned(), host.to_owned());
-    Some(Ok(format!("{}: stays on node {host}, whose {used} it uses", spec.name)))
-}
-
-/// Gives the owner of a network namespace the node constraints of those that share it.
-pub(super) fn keep_owners_with_sidecars(all: &mut [v1::ServiceSpec]) {
-    let pinned = Vec::from_iter(all.iter().filter_map(|it| {
-        Some((it.container.as_ref()?.network_of.clone(), it.labels.get(HOST)?.clone()))
-    }));
-    for spec in all.iter_mut().filter(|it| !it.labels.contains_key(HOST)) {
-        if let Some((_, host)) = pinned.iter().find(|(owner, _)| *owner == spec.name) {
-            spec.placement
-                .get_or_insert_default()
-                .constraints
-                .push(format!("node.hostname=={host}"));
-        }
-    }
 }
 
 pub(super) fn with_dependencies(

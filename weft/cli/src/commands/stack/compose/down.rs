@@ -21,7 +21,7 @@ use crate::{
         stack::StackRmArgs,
     },
     commands::{
-        Context, leader,
+        Context,
         notices::{self, warn},
         stack::{remove, services_of},
         terminal, unnamed_volumes,
@@ -134,15 +134,13 @@ pub(super) async fn run(
     }
 }
 
-/// Stops the services if release 0.4.0 has deployed one with a path of its host. That tells the
-/// managers that they belong to a project, and must return to their nodes.
+/// Stops the services if one with a path of its host is not marked as part of a project. That tells
+/// the managers that they belong to a project, and must return to their nodes.
 async fn adopt(client: &Client, plan: &Plan) -> Result {
     let specs =
         || plan.removed().filter(|member| member.parent().is_none()).map(|member| &member.spec);
     let mut mounts = specs().filter(|spec| !spec.in_project).flat_map(mounts_of);
-    if mounts.any(|mount| mount.r#type == "bind" || mount.volume_options.contains_key("device"))
-        && leader::all_nodes_run(client, WHAT, "0.5.0").await?
-    {
+    if mounts.any(|mount| mount.r#type == "bind" || mount.volume_options.contains_key("device")) {
         let services = specs().map(|spec| spec.name.clone()).collect();
         let request = v1::StopServicesRequest { services, request_id: request_id() };
         call!(client, WHAT, stacks.stop(request))?;

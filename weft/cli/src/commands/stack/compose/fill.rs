@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     args::compose::DataFlags,
-    commands::{Context, leader, notices::warn, terminal, volume_backup},
+    commands::{Context, notices::warn, terminal, volume_backup},
     error::{CliError, Result},
 };
 
@@ -211,7 +211,6 @@ pub(super) async fn copy(
     if directories.is_empty() {
         return Ok(());
     }
-    leader::check_release(client, WHAT, "0.5.0").await?;
     let project =
         request.services.first().and_then(|spec| stack::name(&spec.labels)).unwrap_or_default();
     let paths = Vec::from_iter(directories.iter().map(|directory| directory.path.as_path()));

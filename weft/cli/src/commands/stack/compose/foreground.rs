@@ -10,7 +10,7 @@ use self::watch::Watch;
 use super::{life_cycle, project::Source, selection::no_such_service, up};
 use crate::{
     args::compose::{ForegroundFlags, UpArgs},
-    commands::{Context, leader, stack::deploy},
+    commands::{Context, stack::deploy},
     error::{CliError, Result},
     stack_file::compose_name,
 };
@@ -25,13 +25,6 @@ pub(super) async fn run(
     flags: &ForegroundFlags,
     context: &mut Context<'_>,
 ) -> Result {
-    if !leader::all_nodes_run(client, WHAT, "0.5.0").await? {
-        return Err(CliError::refused(
-            WHAT,
-            "cannot stop services while a node runs a release before 0.5.0",
-        )
-        .or_hint("use weft compose run, or upgrade the nodes"));
-    }
     let project = source.name()?;
     let name_of = |key: &String| compose_name(&project, key);
     let chosen = || flags.attach.iter().chain(&flags.exit_code_from);

@@ -1,4 +1,4 @@
-//! Keeps the name of a project behind a symbolic link, which 0.4.0 took from the target of the link.
+//! Keeps the name of a project behind a symbolic link, if it was deployed under the name of the target.
 //! Under the name of the link, the project would start with empty volumes.
 
 use weft_client::{Client, call, pages};

@@ -20,7 +20,6 @@ use crate::{
     commands::{
         Context,
         image::pin,
-        leader,
         notices::warn,
         stack::{build, deploy, files::with_warnings},
     },
@@ -35,7 +34,6 @@ pub(super) async fn build(
     context: &mut Context<'_>,
 ) -> Result {
     const WHAT: &str = "compose build";
-    leader::check_release(client, WHAT, "0.5.0").await?;
     let (mut deployment, named) = read(WHAT, source, &args.services, context)?;
     build::select(&mut deployment, named);
     if deployment.builds.is_empty() {
@@ -64,7 +62,6 @@ pub(super) async fn pull(
     context: &mut Context<'_>,
 ) -> Result {
     const WHAT: &str = "compose pull";
-    leader::check_release(client, WHAT, "0.5.0").await?;
     let (deployment, named) = read(WHAT, source, &args.services, context)?;
     let mut pins = BTreeMap::new();
     let mut failed = None;

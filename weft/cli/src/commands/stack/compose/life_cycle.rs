@@ -11,7 +11,6 @@ use crate::{
     commands::{
         Context,
         converge::{self, Goal, Target},
-        leader,
         notices::warn,
         service,
         stack::deploy,
@@ -28,7 +27,6 @@ pub(super) async fn stop(
     keys: &[String],
     context: &mut Context<'_>,
 ) -> Result {
-    leader::check_release(client, "compose stop", "0.5.0").await?;
     let names = Vec::from_iter(
         selected(client, source, keys, context).await?.into_iter().map(|spec| spec.name),
     );
@@ -77,7 +75,6 @@ pub(super) async fn start(
     context: &mut Context<'_>,
 ) -> Result {
     const WHAT: &str = "compose start";
-    leader::check_release(client, WHAT, "0.5.0").await?;
     let names = Vec::from_iter(
         selected(client, source, keys, context).await?.into_iter().map(|spec| spec.name),
     );

@@ -87,7 +87,7 @@ impl Project {
 /// The files and the name that a command line refers to.
 pub(super) struct Source {
     pub flags: ProjectFlags,
-    /// Whether the target of a symbolic link names the project, as in 0.4.0.
+    /// Whether the target of a symbolic link names the project.
     pub follows_links: bool,
     pub skip_interpolation: bool,
     /// The file `-`, which can be read only once.

@@ -14,7 +14,7 @@ use crate::{
         service::OneOffFlags,
     },
     commands::{
-        Context, exec, leader,
+        Context, exec,
         notices::warn,
         one_off, run_spec,
         stack::{build, deploy},
@@ -46,7 +46,6 @@ pub(super) async fn run(
         remove: args.detach && args.rm,
         ..Default::default()
     };
-    leader::check_understands(client, WHAT, "RunCommandRequest", &request).await?;
     // Standard output belongs to the command.
     let aside = &mut Context {
         out: &mut std::io::stderr(),
@@ -56,9 +55,6 @@ pub(super) async fn run(
         docker_config: context.docker_config.clone(),
         warnings: Default::default(),
     };
-    if !args.volume.is_empty() {
-        leader::check_release(client, "--volume", "0.5.0").await?;
-    }
     Box::pin(prepare(client, source, &args, &mut request, aside)).await?;
     if let Some(spec) = request.spec.as_mut().filter(|_| !args.volume.is_empty()) {
         Box::pin(add_mounts(client, source, &args.volume, spec, context)).await?;
@@ -119,9 +115,7 @@ async fn prepare(
     let present =
         |name: &str| before.get(name)?.spec.as_ref().filter(|spec| replicas(spec) != Some(0));
     let own = present(&request.service);
-    let release = leader::check_release(client, WHAT, "0.5.0").await;
-    let is_current = release.is_ok();
-    let files = release.and_then(|()| source.load(std::slice::from_ref(&key), &mut Vec::new()));
+    let files = source.load(std::slice::from_ref(&key), &mut Vec::new());
     let obstacle = match &files {
         Ok(project) => {
             (!project.active().contains(&request.service)).then(|| format!("the files lack {key}"))
@@ -129,7 +123,7 @@ async fn prepare(
         Err(error) => Some(error.to_string()),
     };
     if let (Some(own), Some(obstacle)) = (own, obstacle) {
-        request.spec = is_current.then(|| own.clone());
+        request.spec = Some(own.clone());
         return warn(&format!("{obstacle}; using the deployed settings"), context);
     }
     let has_builds = files.is_ok_and(|project| {
@@ -139,7 +133,7 @@ async fn prepare(
         scale: Vec::from_iter(own.is_none().then(|| (key.clone(), 0))),
         services: vec![key],
         no_deps: args.no_deps,
-        no_recreate: is_current,
+        no_recreate: true,
         no_build: has_builds && own.is_some() && !args.build && build::choose(None).await.is_err(),
         pull: args.pull,
         data: args.data,
@@ -147,15 +141,10 @@ async fn prepare(
         ..UpArgs::default()
     };
     let mut deployment = up::prepare(client, source, &up, &before, context).await?;
-    if is_current {
-        request.spec =
-            deployment.request.services.iter().find(|spec| spec.name == request.service).cloned();
-        request.image_configs.clone_from(&deployment.request.image_configs);
-        deployment.request.run_of.clone_from(&request.service);
-    } else {
-        deployment.request.services.retain(|spec| present(&spec.name).is_none());
-        up::drop_unused_secrets(&mut deployment.request);
-    }
+    request.spec =
+        deployment.request.services.iter().find(|spec| spec.name == request.service).cloned();
+    request.image_configs.clone_from(&deployment.request.image_configs);
+    deployment.request.run_of.clone_from(&request.service);
     let flags = &up::flags(&up);
     let deployed = deploy::send(client, WHAT, deployment, before, flags, context).await?;
     deployed.only_needed().wait(client, WHAT, flags, context).await

@@ -21,7 +21,7 @@ use crate::{
         stack::{DeployFlags, ResolveImage},
     },
     commands::{
-        Context, leader,
+        Context,
         notices::warn,
         service_spec,
         stack::{build, deploy, files::with_warnings, request},
@@ -82,7 +82,6 @@ pub(super) async fn prepare(
     before: &deploy::Services,
     context: &mut Context<'_>,
 ) -> Result<Deployment> {
-    leader::check_release(client, WHAT, "0.4.0").await?;
     let flags = &flags(args);
     let services = Vec::from_iter(before.values().filter_map(|service| service.spec.as_ref()));
     let bindings = call!(client, WHAT, bindings.list(v1::ListBindingsRequest {}))?.bindings;
@@ -105,9 +104,6 @@ pub(super) async fn prepare(
         of_cluster.services.iter().copied().filter(|spec| stack::name(&spec.labels) == Some(&name)),
     );
     if args.remove_orphans {
-        if leader::check_release(client, WHAT, "0.5.0").await.is_err() {
-            check_no_profile_is_lost(&deployment, &present)?;
-        }
         deployment.request.prune.clone_from(&name);
     } else if args.services.is_empty() && !source.is_set("COMPOSE_IGNORE_ORPHANS") {
         warn_of_orphans(&deployment, &present, context)?;
@@ -141,7 +137,6 @@ pub(super) async fn prepare(
     let own = call!(client, WHAT, cluster.info(v1::InfoRequest {}))?;
     let own = (!client.stands_in()).then_some(&own);
     deployment.request.host_node_id = own.map(|own| own.node_id.clone()).unwrap_or_default();
-    let is_upgraded = leader::all_nodes_run(client, WHAT, "0.5.0").await?;
     for spec in &mut deployment.request.services {
         let old = present.iter().copied().find(|it| it.name == spec.name);
         let declared = match deployment.declared.get(&spec.name) {
@@ -149,15 +144,8 @@ pub(super) async fn prepare(
             None => defaults::declared_volumes(client, spec, old, context).await?,
         };
         plan.extend(defaults::name_volumes(&name, spec, old, declared));
-        if !is_upgraded {
-            plan.extend(
-                defaults::keep_with_host(spec, &present, own.map(|own| &*own.hostname))
-                    .transpose()?,
-            );
-        }
         serving.release_safely(spec);
     }
-    defaults::keep_owners_with_sidecars(&mut deployment.request.services);
     plan.iter()
         .filter(|_| args.plan || !args.quiet)
         .try_for_each(|line| context.line(&one_line(line)))?;
@@ -230,19 +218,6 @@ pub(super) fn flags(args: &UpArgs) -> DeployFlags {
     }
 }
 
-/// To Compose, a service of a profile that is not active is no orphan. A leader of 0.4.0 removes it.
-fn check_no_profile_is_lost(deployment: &Deployment, present: &[&v1::ServiceSpec]) -> Result {
-    let lost = deployment.request.left_out.iter().find(|&name| {
-        present.iter().any(|it| it.name == *name && replicas(it) != Some(0))
-            && deployment.request.services.iter().all(|it| it.name != *name)
-    });
-    lost.map_or(Ok(()), |name| {
-        let why = format!("would remove {name}, whose profile is not active");
-        Err(CliError::refused("--remove-orphans", why)
-            .or_hint(format!("add its --profile, or: weft service rm {name}")))
-    })
-}
-
 /// Scales the services, and drops those that the command does not ask for.
 fn select(project: &str, args: &UpArgs, deployment: &mut Deployment) -> Result {
     let v1::DeployStackRequest { services, recreate, .. } = &mut deployment.request;
@@ -278,7 +253,7 @@ fn select(project: &str, args: &UpArgs, deployment: &mut Deployment) -> Result {
 }
 
 /// A new content would be rolled out to the services that are left out.
-pub(super) fn drop_unused_secrets(request: &mut v1::DeployStackRequest) {
+fn drop_unused_secrets(request: &mut v1::DeployStackRequest) {
     let v1::DeployStackRequest { services, secrets, .. } = request;
     secrets.retain(|secret| {
         services.iter().any(|spec| {
