@@ -19,7 +19,7 @@ pub mod well_known {
 
 /// Encoding and decoding of all messages.
 pub use prost::Message;
-pub use weft_os::{disk, file, task};
+pub use weft_os::{disk, file, task, text};
 
 pub mod allocator;
 pub mod convert;

@@ -42,11 +42,17 @@ impl PemError {
     }
 }
 
+/// Returns the characters of a secret that can belong to PEM; a parser ignores all others (RFC 7468
+/// section 2). A secret cannot be decoded, because each file that `cat` has joined in it may have
+/// another encoding.
+pub fn characters(secret: &[u8]) -> String {
+    let known = secret.iter().filter(|it| it.is_ascii_graphic() || it.is_ascii_whitespace());
+    known.copied().map(char::from).collect()
+}
+
 /// Returns a text as strict parsers need it: without the indentation that a YAML file or a mail
 /// adds, and with a line break wherever `cat` has joined files that lack their last one.
 pub fn tidy(text: &str) -> String {
-    // PEM is ASCII, so these are all that distinguishes UTF-16 that was read as UTF-8.
-    let text = text.replace(['\0', char::REPLACEMENT_CHARACTER], "");
     let lines = text.split(['\n', '\r']).map(pasted::trim).flat_map(|line| {
         let marker = line.find(BEGIN).filter(|_| line.ends_with('-') && !line.starts_with('#'));
         <[&str; 2]>::from(line.split_at(marker.unwrap_or(0))).map(pasted::trim)
@@ -175,13 +181,10 @@ mod tests {
     fn no_section_is_skipped() {
         let one = certificate_pem(b"certificate");
         let (bare, two) = (one.trim_end(), one.repeat(2));
-        let utf16 =
-            format!("\u{feff}{two}").encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
         for (text, wanted) in [
             (bare.repeat(3), Ok(3)),
             (format!("{bare}\u{feff}{one} {bare}subject=a\n{one}"), Ok(4)),
             (two.replace('\n', "\r"), Ok(2)),
-            (String::from_utf8_lossy(&utf16).into(), Ok(2)),
             (format!("# {}\n{one}", bare.replace('\n', "\n# ")), Ok(1)),
             (two.replacen(END, "", 1), Err(PemError::Truncated)),
             (two.replacen(BEGIN, "", 1), Err(PemError::Headless)),
@@ -189,6 +192,25 @@ mod tests {
             (one.replacen('\n', "\nProc-Type: 4,ENCRYPTED\n", 1), Err(PemError::Encrypted)),
         ] {
             assert_eq!(certificates(&text).map(|all| all.len()), wanted, "{text}");
+        }
+    }
+
+    #[test]
+    fn secret_may_join_files_of_any_encodings() {
+        let one = certificate_pem(b"certificate");
+        let marked = format!("\u{feff}{}", one.replace('\n', "\r\n"));
+        let files: [Vec<u8>; 5] = [
+            one.clone().into(),
+            marked.clone().into(),
+            marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+            [b"friendlyName: M\xfcller\n", one.as_bytes()].concat(),
+        ];
+        for first in &files {
+            for second in &files {
+                let found = certificates(&characters(&[&first[..], second].concat()));
+                assert_eq!(found.map(|all| certificates_pem(&all)), Ok(one.repeat(2)));
+            }
         }
     }
 

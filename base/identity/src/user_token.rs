@@ -32,7 +32,7 @@ impl FromStr for UserToken {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let text = String::from_iter(text.split_whitespace());
         let text = text
-            .trim_matches(['"', '\'', '\u{feff}'])
+            .trim_matches(|c| matches!(c, '"' | '\'') || crate::pasted::is_invisible(c))
             .strip_prefix(PREFIX)
             .ok_or("it does not begin with WFUSR-")?;
         let (proof, managers) = text.split_once(SEPARATOR).ok_or("its end is missing")?;

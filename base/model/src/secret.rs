@@ -37,59 +37,67 @@ pub struct SecretData(Arc<ByteBuf>);
 impl SecretData {
     /// Returns the lines of `USER:PASSWORD`, or what is wrong with them.
     pub fn logins(&self) -> Result<Vec<String>, String> {
-        let text = self.text();
-        let lines =
-            text.lines().zip(1..).filter(|(it, _)| !it.trim().is_empty() && !it.starts_with('#'));
         let is_hash = |word: &str| {
             ["$apr1$", "$2a$", "$2b$", "$2y$", "$5$", "$6$", "{SHA}"]
                 .iter()
                 .any(|it| word.starts_with(it))
         };
-        let logins = lines.map(|(line, number)| match line.split_once(':') {
-            _ if line.contains(['\0', char::REPLACEMENT_CHARACTER]) => {
-                Err("is not UTF-8".to_owned())
+        let logins = self.login_lines().map(|(line, number)| {
+            let line = line.ok_or_else(|| format!("is not UTF-8 in line {number}"))?;
+            match line.split_once(':') {
+                None | Some(("", _) | (_, "")) => {
+                    Err(format!("has no USER:PASSWORD in line {number}"))
+                }
+                Some((_, word)) if is_hash(word) => {
+                    Err(format!("has a hash instead of the password in line {number}"))
+                }
+                Some(_) => Ok(line),
             }
-            None | Some(("", _) | (_, "")) => Err(format!("has no USER:PASSWORD in line {number}")),
-            Some((_, word)) if is_hash(word) => {
-                Err(format!("has a hash instead of the password in line {number}"))
-            }
-            Some(_) => Ok(line.to_owned()),
         });
         logins.collect()
     }
 
     /// Says what in the logins was probably not meant as a part of a name or password.
     pub fn doubtful_login(&self) -> Option<String> {
-        let text = self.text();
-        text.lines().zip(1..).filter(|(line, _)| !line.starts_with('#')).find_map(
-            |(line, number)| {
-                let (user, password) = line.split_once(':')?;
-                let is_quoted =
-                    |text: &str| text.starts_with(['"', '\'']) && text.ends_with(['"', '\'']);
-                let what = if user != user.trim() || password != password.trim() {
-                    "a space around the name or password, which visitors must type too"
-                } else if [line, user, password].into_iter().any(is_quoted) {
-                    "quotes, which visitors must type too"
-                } else if PASSWORD_HASHES
-                    .iter()
-                    .any(|scheme| password.replace("$$", "$").starts_with(scheme))
-                {
-                    "what looks like a hash, which counts as the password itself"
-                } else {
-                    return None;
-                };
-                Some(format!("line {number} has {what}"))
-            },
-        )
+        self.login_lines().find_map(|(line, number)| {
+            let line = line?;
+            let (user, password) = line.split_once(':')?;
+            let is_quoted =
+                |text: &str| text.starts_with(['"', '\'']) && text.ends_with(['"', '\'']);
+            let what = if user != user.trim() || password != password.trim() {
+                "a space around the name or password, which visitors must type too"
+            } else if [&*line, user, password].into_iter().any(is_quoted) {
+                "quotes, which visitors must type too"
+            } else if PASSWORD_HASHES
+                .iter()
+                .any(|scheme| password.replace("$$", "$").starts_with(scheme))
+            {
+                "what looks like a hash, which counts as the password itself"
+            } else {
+                return None;
+            };
+            Some(format!("line {number} has {what}"))
+        })
+    }
+
+    /// Returns the lines that are neither empty nor comments, with their numbers. `None` stands for
+    /// one that is not UTF-8.
+    fn login_lines(&self) -> impl Iterator<Item = (Option<String>, usize)> {
+        self.0.split_inclusive(|byte| *byte == b'\n').zip(1..).filter_map(|(bytes, number)| {
+            let start = bytes.utf8_chunks().next()?;
+            // Nobody can type a byte order mark. `cat` leaves one before a name or a password.
+            let text = start.valid().replace('\u{feff}', "");
+            match text.lines().next().unwrap_or_default() {
+                line if line.starts_with('#') => None,
+                line if line.contains('\0') || !start.invalid().is_empty() => Some((None, number)),
+                line if line.trim().is_empty() => None,
+                line => Some((Some(line.to_owned()), number)),
+            }
+        })
     }
 
     pub fn bytes(&self) -> &[u8] {
         &self.0
-    }
-
-    /// Returns the content as text, without the byte order marks of the files that it was made of.
-    pub fn text(&self) -> String {
-        String::from_utf8_lossy(&self.0).replace('\u{feff}', "")
     }
 }
 
@@ -188,5 +196,34 @@ impl Secret {
     /// Returns the content with this number, if it is still stored.
     pub fn content(&self, number: u64) -> Option<&SecretData> {
         if number == self.number { Some(&self.data) } else { self.earlier.get(&number) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn logins(bytes: &[u8]) -> Result<Vec<String>, String> {
+        SecretData::from(bytes.to_vec()).logins()
+    }
+
+    #[test]
+    fn logins_of_joined_files_are_those_of_a_clean_one() {
+        for bytes in [
+            "ann:ä\nbob:b".as_bytes(),
+            "\u{feff}ann:ä\r\n\u{feff}# staff\r\n\u{feff}\r\n\u{feff}bob:b\r\n".as_bytes(),
+            "ann:\u{feff}ä\nbob:b\u{feff}".as_bytes(),
+            b"# M\xfcller\nann:\xc3\xa4\nbob:b\n",
+        ] {
+            assert_eq!(logins(bytes).unwrap(), ["ann:ä", "bob:b"], "{bytes:?}");
+        }
+    }
+
+    #[test]
+    fn login_in_another_encoding_is_refused() {
+        assert_eq!(logins(b"ann:a\nbob:\xe4\n").unwrap_err(), "is not UTF-8 in line 2");
+        for utf16 in [&b"\xff\xfea\0:\0b\0"[..], b"a\0:\0b\0"] {
+            assert_eq!(logins(utf16).unwrap_err(), "is not UTF-8 in line 1");
+        }
     }
 }

@@ -84,7 +84,9 @@ impl Call {
             }
             Err(error) => return Err(Error::invalid(format!("cannot read the body: {error}"))),
         };
-        match bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).trim_ascii() {
+        let text = weft_proto::text::decode(&bytes)
+            .map_err(|error| Error::invalid(format!("invalid JSON: {error}")))?;
+        match text.as_bytes().trim_ascii() {
             [] => Ok(Value::Null),
             text => weft_image::json::from_slice(text)
                 .map_err(|error| Error::invalid(format!("invalid JSON: {error}"))),

@@ -1,4 +1,4 @@
-//! Reads text files in UTF-8 or UTF-16, with any line endings.
+//! Reads text files of a limited size, with any line endings.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -19,7 +19,7 @@ pub fn read_from(file: impl Read) -> io::Result<String> {
     if bytes.len() as u64 > MAX_SIZE {
         return Err(io::Error::other(format!("larger than {} MiB", MAX_SIZE >> 20)));
     }
-    let mut text = decode(bytes).map_err(io::Error::other)?;
+    let mut text = weft_proto::text::decode(&bytes)?.into_owned();
     // Only classic Mac OS and some spreadsheets use `\r` alone; in other files it is part of a
     // line.
     if !text.contains('\n') {
@@ -30,34 +30,6 @@ pub fn read_from(file: impl Read) -> io::Result<String> {
         text.push('\n');
     }
     Ok(text)
-}
-
-fn decode(bytes: Vec<u8>) -> Result<String, String> {
-    match bytes.as_slice() {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] => utf8(rest.to_vec()),
-        [_, 0, ..] => utf16(&bytes, u16::from_le_bytes),
-        [0, _, ..] => utf16(&bytes, u16::from_be_bytes),
-        _ => utf8(bytes),
-    }
-}
-
-fn utf8(bytes: Vec<u8>) -> Result<String, String> {
-    String::from_utf8(bytes).map_err(|error| {
-        let good = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-        let line = good.iter().filter(|byte| **byte == b'\n').count() + 1;
-        format!("line {line} is not UTF-8; convert the file: iconv -f WINDOWS-1252 -t UTF-8")
-    })
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
-    let (units, rest) = bytes.as_chunks::<2>();
-    let text: Result<String, _> = char::decode_utf16(units.iter().copied().map(unit)).collect();
-    match text {
-        Ok(text) if rest.is_empty() && !text.contains('\0') => Ok(text),
-        Ok(_) | Err(_) => Err("not a UTF-8 or UTF-16 text file".to_owned()),
-    }
 }
 
 #[cfg(test)]
@@ -74,14 +46,10 @@ mod tests {
     fn encodings_and_line_endings() {
         let text = "A=ä\nB=€\n";
         let le: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
-        let be: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
         for bytes in [
             text.as_bytes().to_vec(),
             [b"\xef\xbb\xbf", text.as_bytes()].concat(),
             [b"\xff\xfe", &le[..]].concat(),
-            [b"\xfe\xff", &be[..]].concat(),
-            le,
-            be,
             text.replace('\n', "\r").into_bytes(),
         ] {
             assert_eq!(read_bytes(&bytes).as_deref(), Ok(text), "{bytes:?}");

@@ -41,6 +41,23 @@ pub(super) fn to_wire(receiver: &AlertReceiver) -> v1::Alert {
     }
 }
 
+fn url_of(bytes: &[u8]) -> Result<SecretData, Status> {
+    let refusal = |why: &str| invalid(&Invalid::new(Field::AlertUrl, "", why));
+    let text = weft_proto::text::decode(bytes).map_err(|error| refusal(&error.to_string()))?;
+    let url = text.trim_ascii().as_bytes();
+    webhook::url(url).ok_or_else(|| {
+        refusal(
+            "expected https://HOST/PATH or http://HOST/PATH, with no port or one from 1 to 65535",
+        )
+    })?;
+    Ok(url.to_vec().into())
+}
+
+/// Returns a key without what an editor adds around it. It may be binary, so it is not decoded.
+fn key_of(bytes: &[u8]) -> SecretData {
+    bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes).trim_ascii().to_vec().into()
+}
+
 #[tonic::async_trait]
 impl AlertService for Api {
     async fn add(&self, request: Request<v1::AddAlertRequest>) -> Answer<v1::AddAlertResponse> {
@@ -59,34 +76,14 @@ impl AlertService for Api {
             })?
             .1;
         let choice = |state: &State, _: &mut dyn IdSource| {
-            let line = |bytes: &[u8]| {
-                SecretData::from(
-                    bytes
-                        .strip_prefix("\u{feff}".as_bytes())
-                        .unwrap_or(bytes)
-                        .trim_ascii()
-                        .to_vec(),
-                )
-            };
             let secret = |name: &str| {
-                (!name.is_empty())
-                    .then(|| {
-                        Ok::<_, Status>(line(
-                            resolve::secret(state, SecretKind::Secret, name)?.data.bytes(),
-                        ))
-                    })
-                    .transpose()
+                let find = || resolve::secret(state, SecretKind::Secret, name);
+                (!name.is_empty()).then(|| find().map(|it| it.data.clone())).transpose()
             };
-            let url = secret(&request.url_secret)?.unwrap_or_else(|| line(request.url.as_bytes()));
-            webhook::url(url.bytes()).ok_or_else(|| {
-                invalid(&Invalid::new(
-                    Field::AlertUrl,
-                    "",
-                    "expected https://HOST/PATH or http://HOST/PATH, with no port or one from 1 to 65535",
-                ))
-            })?;
-            let (name, created, key) =
-                (request.name.clone(), manager.core.clock.now(), secret(&request.sign_secret)?);
+            let url = secret(&request.url_secret)?;
+            let url = url_of(url.as_ref().map_or(request.url.as_bytes(), SecretData::bytes))?;
+            let key = secret(&request.sign_secret)?.map(|it| key_of(it.bytes()));
+            let (name, created) = (request.name.clone(), manager.core.clock.now());
             Ok(Command::AddAlert {
                 receiver: Arc::new(AlertReceiver {
                     name,
@@ -138,5 +135,19 @@ impl AlertService for Api {
             })
             .await?;
         Ok(Response::new(v1::RemoveAlertResponse {}))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn url_is_text_and_key_is_bytes() {
+        let url = url_of("\u{feff}https://a.test/hook\r\n".as_bytes()).unwrap();
+        assert_eq!(url.bytes(), b"https://a.test/hook");
+        let error = url_of(b"https://a.test/\xe4").unwrap_err();
+        assert!(error.message().contains("line 1 is not UTF-8"), "{error}");
+        assert_eq!(key_of(b"\xef\xbb\xbf\xff\0\xe4\r\n").bytes(), b"\xff\0\xe4");
     }
 }

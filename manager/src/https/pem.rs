@@ -33,7 +33,7 @@ pub(crate) struct Leaf {
 impl Leaf {
     /// Errors are phrases without a subject: "has no ...".
     pub(crate) fn of(pem: &SecretData) -> Result<Self, String> {
-        let chain = pem::readable_certificates(&pem.text());
+        let chain = pem::readable_certificates(&pem::characters(pem.bytes()));
         let der = chain.first().ok_or("has no certificate in PEM format")?;
         let parsed = parse(der)?;
         let issuers = chain.iter().flat_map(|it| parse(it));
@@ -89,7 +89,7 @@ impl Leaf {
         if pem.bytes().len() > BYTES_MAX {
             return Err(format!("has more than {BYTES_MAX} bytes"));
         }
-        let text = pem.text();
+        let text = pem::characters(pem.bytes());
         let chain = pem::certificates(&text).map_err(|error| error.to_string())?;
         chain.iter().try_for_each(|der| parse(der).map(drop))?;
         let leaf = Self::of(pem)?;

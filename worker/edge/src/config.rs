@@ -89,8 +89,7 @@ impl Certificate {
     }
 
     pub(crate) fn load(&self) -> Result<CertifiedKey, String> {
-        let [chain, key] =
-            [&self.chain, &self.key].map(|text| text.trim_start_matches('\u{feff}').as_bytes());
+        let (chain, key) = (self.chain.as_bytes(), self.key.as_bytes());
         let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(chain).collect();
         let chain = chain.ok().filter(|it| !it.is_empty()).ok_or("no certificate in PEM format")?;
         let key = PrivateKeyDer::from_pem_slice(key)

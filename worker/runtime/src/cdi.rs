@@ -96,8 +96,8 @@ fn files(dir: &Path) -> BTreeSet<PathBuf> {
 }
 
 fn read(path: &Path) -> Result<Value, Box<dyn std::error::Error>> {
-    let text = fs::read_to_string(path)?;
-    let text = text.trim_start_matches('\u{feff}');
+    let bytes = fs::read(path)?;
+    let text = &*weft_proto::text::decode(&bytes)?;
     Ok(respell(if path.extension().is_some_and(|end| end == "json") {
         json::from_slice(text.as_bytes())?
     } else {

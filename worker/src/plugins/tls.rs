@@ -59,6 +59,6 @@ impl Tls {
 
 fn read<T>(path: &Path, parse: fn(&str) -> Result<T, PemError>) -> io::Result<T> {
     let parsed = std::fs::read(path)
-        .and_then(|bytes| parse(&String::from_utf8_lossy(&bytes)).map_err(io::Error::other));
+        .and_then(|bytes| parse(&weft_os::text::decode(&bytes)?).map_err(io::Error::other));
     parsed.map_err(|error| io::Error::other(format!("cannot read {}: {error}", path.display())))
 }

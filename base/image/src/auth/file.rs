@@ -149,7 +149,7 @@ impl ConfigFile {
 /// nothing of the text.
 fn parse(bytes: &[u8], path: &Path) -> Result<Map<String, Value>, AuthError> {
     let invalid = |reason: String| AuthError::Invalid { path: path.to_owned(), reason };
-    let text = decode(bytes);
+    let text = weft_os::text::decode(bytes).map_err(|error| invalid(error.to_string()))?;
     // Docker reads the first value, and ignores the rest.
     let first = serde_json::Deserializer::from_str(&text).into_iter::<Value>().next();
     let fields = match first.transpose().map_err(|error| invalid(error.to_string()))? {
@@ -176,17 +176,6 @@ fn parse(bytes: &[u8], path: &Path) -> Result<Map<String, Value>, AuthError> {
         }
     }
     Ok(config)
-}
-
-/// Decodes text as Windows may have saved it: with a byte order mark, or in UTF-16.
-fn decode(bytes: &[u8]) -> String {
-    let (rest, unit): (_, fn([u8; 2]) -> u16) = match bytes {
-        [0xff, 0xfe, rest @ ..] => (rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => (rest, u16::from_be_bytes),
-        _ => return String::from_utf8_lossy(bytes).trim_start_matches('\u{feff}').to_owned(),
-    };
-    let units: Vec<u16> = rest.as_chunks::<2>().0.iter().copied().map(unit).collect();
-    String::from_utf16_lossy(&units)
 }
 
 fn find(

@@ -65,6 +65,9 @@ fn file_is_read_as_editors_and_scripts_write_it() {
     }
     fs::write(&path, r#""s3cret""#).unwrap();
     assert!(!file.credentials("a").unwrap_err().to_string().contains("s3cret"));
+    fs::write(&path, b"{\n\"psFormat\": \"\xe4\"}").unwrap();
+    let error = file.store("a", &password("y")).unwrap_err().to_string();
+    assert!(error.contains("config.json") && error.contains("line 2 is not UTF-8"), "{error}");
 }
 
 #[test]

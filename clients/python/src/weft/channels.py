@@ -1,6 +1,6 @@
 """gRPC channels to one or more daemons, and the choice among them."""
 
-import json
+import codecs
 import threading
 import time
 from collections.abc import Callable, Sequence
@@ -191,7 +191,7 @@ def _read(name: str, path: File | None) -> bytes:
         raise SettingsError(f"{name} is required with tcp://", hint)
     try:
         data = Path(path).read_bytes()
-        text = data.decode(json.detect_encoding(data))
+        text = data.decode("utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig")
     except (OSError, UnicodeError) as error:
         raise SettingsError(f"{name} {path}: {error}", hint) from error
     if "-----BEGIN" not in text:

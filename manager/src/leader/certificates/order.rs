@@ -233,7 +233,7 @@ async fn private_key(host: &Host) -> Result<String, Failure> {
         KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?.serialize_pem().into_bytes().into();
     host.note(OrderStep::Sign { key }).await?;
     let stored = host.record().order.clone().and_then(|order| order.key);
-    Ok(stored.map(|key| key.text()).unwrap_or_default())
+    Ok(stored.map(|key| weft_identity::pem::characters(key.bytes())).unwrap_or_default())
 }
 
 /// Moves the renewal into the window that the authority suggests (RFC 9773), and returns the time

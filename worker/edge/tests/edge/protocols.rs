@@ -20,7 +20,7 @@ use crate::fixture::*;
 async fn server_name_selects_the_certificate() {
     let mut edge = Edge::start(&[]).await;
     let (renewed, wildcard) = (certificate("a.test"), certificate("*.b.test"));
-    let both = format!("\u{feff}{}{}", wildcard.key, wildcard.chain).replace('\n', "\r\n");
+    let both = format!("{}{}", wildcard.key, wildcard.chain).replace('\n', "\r\n");
     let mismatched = Certificate { key: renewed.key.clone(), ..certificate("c.test") };
     let combined = Certificate { chain: both.clone(), key: both, ..wildcard.clone() };
     assert!(tls("a.test", &renewed, "h2").await.is_err());

@@ -84,7 +84,7 @@ fn certificates(hosts: &[&HostItem]) -> Vec<Certificate> {
     for host in hosts {
         if let Some(data) = own.get(host.certificate_of.as_ref().unwrap_or(&host.name)) {
             all.entry(data.bytes())
-                .or_insert_with(|| certificate(data.text()))
+                .or_insert_with(|| certificate(pem::characters(data.bytes())))
                 .hosts
                 .push(host.name.clone());
         }
