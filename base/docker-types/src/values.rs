@@ -1,5 +1,6 @@
 //! Parsers for single values. Errors say what is wrong with the value.
 
+pub mod env_file;
 pub mod mount;
 pub use weft_model::secret::PASSWORD_HASHES;
 pub mod named_port;

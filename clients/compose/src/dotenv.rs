@@ -2,20 +2,16 @@
 
 use std::sync::Arc;
 
+pub(crate) use weft_docker_types::values::env_file::Syntax;
+use weft_docker_types::values::env_file::{Variable, variable};
+
 use crate::{
     budget::Budget,
     node::{Node, Result, Value},
 };
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Syntax {
-    /// As in `docker stack`: everything after `=` is the value.
-    Raw,
-    /// As in `docker compose`: with quotes and comments. The values still contain their variables.
-    Compose,
-}
-
-/// Returns the entries in their order; the value of a name alone is null.
+/// Returns the entries in their order; the value of a name alone is null. Values still contain
+/// their variables.
 pub(crate) fn parse(
     file: &str,
     text: &str,
@@ -25,20 +21,9 @@ pub(crate) fn parse(
     let (file, mut entries) = (Arc::<str>::from(file), Vec::new());
     let mut lines = text.lines().zip(1..);
     while let Some((text, line)) = lines.next() {
-        let text = text.trim_start();
-        if text.is_empty() || text.starts_with('#') {
-            continue;
-        }
-        let text = text.strip_prefix("export ").unwrap_or(text);
-        let separators: &[char] = if syntax == Syntax::Raw { &['='] } else { &['=', ':'] };
-        let (name, value) = text.split_once(separators).unzip();
-        let name = name.unwrap_or(text.trim_end()).trim_start();
-        let name = if syntax == Syntax::Raw { name } else { name.trim_end() };
         let mut node = Node { file: Arc::clone(&file), line, ..Node::default() };
-        if name.is_empty() || name.contains(|c: char| c.is_whitespace() || c.is_control()) {
-            // The line is not shown, because it may be part of a password.
-            return Err(node.diagnostic("expected NAME=VALUE, without spaces in the name"));
-        }
+        let found = variable(text, syntax).map_err(|message| node.diagnostic(message))?;
+        let Some(Variable { name, value }) = found else { continue };
         node.set_paths(name);
         if let Some(value) = value {
             node.value = Value::Text(match syntax {

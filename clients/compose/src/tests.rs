@@ -141,6 +141,17 @@ fn env_files_are_read_raw_or_parsed() {
 }
 
 #[test]
+fn byte_order_mark_inside_a_file_of_variables_is_refused() {
+    for (keys, file) in
+        [("user: a", ".env"), ("env_file: env", "env"), ("env_file: [{path: env}]", "env")]
+    {
+        let found = read(&[("1.yml", &web(keys)), (file, "A=1\r\n\u{feff}B=2\r\n")]);
+        let error = found.err().expect(keys).to_string();
+        assert!(error.contains(&format!("/app/{file}:2: ")) && error.contains("U+FEFF"), "{error}");
+    }
+}
+
+#[test]
 fn warnings_name_file_line_and_key() {
     for (keys, warning) in [
         ("build: {contxt: .}", "1.yml:3: services.web.build.contxt: unknown key"),

@@ -49,7 +49,7 @@ pub fn without_password(message: &str) -> String {
 
 /// Matches control characters, and format characters that change the text direction or have no
 /// width.
-fn hidden(c: char) -> bool {
+pub(crate) fn hidden(c: char) -> bool {
     c.is_control()
         || matches!(c, '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')
 }

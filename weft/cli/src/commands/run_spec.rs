@@ -6,6 +6,7 @@ use std::{
 };
 
 use weft_client::text_file;
+use weft_docker_types::values::env_file::{self, Syntax, Variable};
 use weft_docker_types::{protobuf::duration, text::escape::shown, values::run::NetworkArg};
 use weft_proto::v1;
 
@@ -218,38 +219,33 @@ pub(super) fn environment(files: &[PathBuf], pairs: &[String]) -> Result<Vec<Str
 
 /// Parses a line of `--env-file`. The name of an unset variable is skipped, as in Docker.
 fn variable(line: &str) -> Result<Option<String>, String> {
-    let line = line.strip_prefix("export ").map_or(line, str::trim_start);
-    let name = line.split('=').next().unwrap_or_default();
-    if name.is_empty() || name.contains(char::is_whitespace) {
-        return Err("invalid variable name: expected NAME=VALUE, without spaces in the name".into());
-    }
-    Ok(match line.contains('=') {
-        true => Some(line.to_owned()),
-        false => std::env::var(line).ok().map(|value| format!("{line}={value}")),
-    })
+    Ok(env_file::variable(line, Syntax::Raw)?.and_then(|Variable { name, value }| {
+        let value = value.map(str::to_owned).or_else(|| std::env::var(name).ok())?;
+        Some(format!("{name}={value}"))
+    }))
 }
 
 fn labels(flags: &ProcessFlags) -> Result<Vec<(String, String)>> {
     let mut all = Vec::new();
     for file in &flags.label_file {
-        let label =
-            |line: &str| weft_docker_types::values::label(line).map(|label| all.push(label));
+        let label = |line: &str| match line.trim_start() {
+            line if line.is_empty() || line.starts_with('#') => Ok(()),
+            line => weft_docker_types::values::label(line).map(|label| all.push(label)),
+        };
         each_line("--label-file", file, label)?;
     }
     all.extend(flags.label.iter().cloned());
     Ok(all)
 }
 
-/// Passes on the lines of a file, without empty lines and comments. An error has the number of its
-/// line and not the text, which may be a part of a password.
+/// Passes on the lines of a file. An error has the number of its line and not the text, which may
+/// be a part of a password.
 fn each_line(flag: &str, file: &Path, mut take: impl FnMut(&str) -> Result<(), String>) -> Result {
     let text = text_file::read(file)
         .map_err(|source| CliError::io(format!("{flag} {}", file.display()), source))?;
-    for (line, number) in text.lines().map(str::trim_start).zip(1_usize..) {
-        if !line.is_empty() && !line.starts_with('#') {
-            let at = |why| CliError::usage(flag, format!("{}:{number}: {why}", file.display()));
-            take(line).map_err(at)?;
-        }
+    for (line, number) in text.lines().zip(1_usize..) {
+        let at = |why| CliError::usage(flag, format!("{}:{number}: {why}", file.display()));
+        take(line).map_err(at)?;
     }
     Ok(())
 }
@@ -272,5 +268,7 @@ mod tests {
             error.contains(":3: invalid variable name") && !error.contains("hunter2"),
             "{error}"
         );
+        let error = read("\u{feff}A=1\n\u{feff}B=2\n").unwrap_err();
+        assert!(error.contains(":2: invalid variable name") && error.contains("U+FEFF"), "{error}");
     }
 }
