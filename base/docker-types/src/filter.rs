@@ -1,11 +1,16 @@
 //! `--filter K=V`: values of the same key are alternatives, different keys must all match. All
 //! given labels must match.
+//!
+//! [`lists`] and [`prune`] say what the keys mean, for the command line and the Engine API alike.
+
+pub mod lists;
+pub mod prune;
 
 use std::collections::BTreeMap;
 
 use regex::RegexSet;
 
-use crate::text::escape::shown;
+use crate::{text::escape::shown, values::boolean};
 
 /// The key of labels that protect an object from `prune`.
 const SPARED: &str = "label!";
@@ -90,6 +95,11 @@ impl Filters {
         self.any(key, |value| value.eq_ignore_ascii_case(word))
     }
 
+    /// Returns whether the result of the test is a value of the key, `true` or `false`.
+    fn truth(&self, key: &str, test: impl Fn() -> bool) -> bool {
+        self.any(key, |value| boolean(value) == Ok(test()))
+    }
+
     /// Returns whether all labels given under the key, `K` or `K=V`, are set.
     pub fn labels(&self, key: &str, labels: &BTreeMap<String, String>) -> bool {
         let wanted = self.0.get(key).map_or(&[][..], Vec::as_slice);
@@ -97,7 +107,7 @@ impl Filters {
     }
 
     /// Returns whether one of the labels given under `label!` is set.
-    pub fn spares(&self, labels: &BTreeMap<String, String>) -> bool {
+    fn spares(&self, labels: &BTreeMap<String, String>) -> bool {
         self.all(SPARED).any(|want| has_label(labels, want))
     }
 }

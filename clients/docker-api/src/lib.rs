@@ -43,7 +43,6 @@ pub use server::serve;
 use {
     call::Call,
     error::{Error, Result},
-    filter::Rule,
     reply::Reply,
 };
 

@@ -34,6 +34,17 @@ pub(super) const DRIVERS: [&str; 7] =
 pub const SERIAL: &str = "com.docker.network.ipam.serial";
 const VNI_OPTION: &str = "com.docker.network.driver.overlay.vxlanid_list";
 
+pub fn is_builtin(network: &v1::Network) -> bool {
+    let is_reserved = |name| matches!(name, "bridge" | "host" | "none");
+    network.spec.as_ref().is_some_and(|spec| spec.ingress || is_reserved(&spec.name))
+}
+
+/// Returns whether a user's network is known to have no container and no service.
+pub fn is_unused(network: &v1::Network) -> bool {
+    let is_empty = network.endpoints.is_empty() && network.vips.is_empty();
+    is_empty && !network.members_omitted && !is_builtin(network)
+}
+
 /// Returns the scope; the default depends on the driver.
 pub fn scope(spec: &v1::NetworkSpec) -> &str {
     match (spec.scope.as_str(), spec.driver.as_str()) {

@@ -4,14 +4,10 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::StatusCode;
 use jiff::Timestamp;
 use tonic::Code;
-use weft_docker_types::{
-    json::{
-        answer::Pruned,
-        image::{Image, Removal, Step, Summary, all_familiar, familiar, labels},
-        registry::Progress,
-    },
-    object::Labels,
-    text::time::rfc3339,
+use weft_docker_types::json::{
+    answer::Pruned,
+    image::{Image, Removal, Step, Summary, all_familiar, familiar, labels},
+    registry::Progress,
 };
 use weft_image::config::{ImageConfig, without_environment};
 use weft_operations::images::selected;
@@ -19,7 +15,7 @@ use weft_proto::v1;
 
 use super::sizes::Sizes;
 use crate::{
-    Call, Error, Reply, Result, Rule, filter,
+    Call, Error, Reply, Result, filter,
     reply::{self, TAR},
 };
 
@@ -119,21 +115,18 @@ pub async fn remove(call: &Call, name: &str) -> Reply {
 
 pub async fn prune(call: &Call) -> Reply {
     let all = filter::flag(call, "dangling")? == Some(false);
-    let mut unused = Vec::new();
+    let (selection, mut unused) = (filter::of_prune(call, &["dangling"])?, Vec::new());
     for image in rpc!(call, images.list(ListImagesRequest {})).await?.images {
         if image.containers == 0 && (all || image.tags.is_empty()) {
             let labels = serde_json::from_value(labels(&get(call, &image.id).await?.1));
-            unused.push((image.id, labels.unwrap_or_default(), rfc3339(image.created.as_ref())));
+            if selection.matches(&labels.unwrap_or_default(), image.created) {
+                unused.push(image.id);
+            }
         }
     }
-    let mut rules = filter::prune_rules::<(String, Labels, String)>(
-        |(_, labels, _)| labels,
-        |(.., created)| created,
-    );
-    rules.push(("dangling", Rule::Applied));
     let before = Sizes::measure(call).await?.of_images();
     let mut removed = Vec::new();
-    for (image, ..) in filter::select(call, &rules, unused)? {
+    for image in unused {
         let removal = change!(
             call,
             images.remove(RemoveImageRequest { image, force: true, only_unused: true })

@@ -132,11 +132,11 @@ pub async fn remove(call: &Call, name: &str) -> Reply {
 pub async fn prune(call: &Call) -> Reply {
     let mut stopped = containers::all(call, true).await?;
     stopped.retain(|container| is_stopped(container) && container.service_id.is_empty());
-    let rules = filter::prune_rules(|it: &Container| &it.config.labels, |it| &it.created);
-    let selected = filter::select(call, &rules, stopped.iter().map(Container::new).collect())?;
+    let selection = filter::of_prune(call, &[])?;
+    stopped.retain(|container| selection.matches(&container.labels, container.created_at));
     let sizes = super::sizes::Sizes::measure(call).await?;
     let (mut removed, mut reclaimed) = (Vec::new(), 0);
-    for Container { id, image, .. } in selected {
+    for Container { id, image, .. } in stopped.iter().map(Container::new) {
         if filter::pruned(remove_one(call, &id, false).await)?.is_some() {
             reclaimed += sizes.container(&id, &image).own.unwrap_or(0);
             removed.push(id);

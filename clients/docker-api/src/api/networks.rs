@@ -5,6 +5,7 @@ use std::time::Duration;
 use http::StatusCode;
 use tonic::{Code, Status};
 use weft_docker_types::{
+    filter::lists,
     json::{
         answer::{Created, Pruned},
         endpoint::{Connect, Disconnect},
@@ -17,7 +18,7 @@ use weft_operations::networks::{NetworkScope, create_in, find};
 use weft_proto::v1;
 
 use crate::{
-    Call, Reply, Rule,
+    Call, Reply,
     error::{Error, Result, needs_manager},
     filter, reply,
 };
@@ -25,25 +26,6 @@ use crate::{
 /// Maximum time that the removal of a network waits for tasks to stop.
 const STOP_TIME: Duration = Duration::from_secs(45);
 const STOP_POLL: Duration = Duration::from_millis(200);
-
-const RULES: [(&str, Rule<Network>); 7] = [
-    ("dangling", Rule::Is(is_unused)),
-    ("driver", Rule::Word(|it| &it.driver)),
-    ("id", Rule::Prefix(|it| &it.id)),
-    ("label", Rule::Labels(|it| &it.labels)),
-    ("name", Rule::Pattern(|it| &it.name)),
-    ("scope", Rule::Word(|it| &it.scope)),
-    ("type", Rule::Test(|it, kind| kind == if is_builtin(it) { "builtin" } else { "custom" })),
-];
-
-fn is_builtin(network: &Network) -> bool {
-    matches!(network.name.as_str(), "bridge" | "host" | "none") || network.ingress
-}
-
-fn is_unused(network: &Network) -> bool {
-    let is_empty = network.containers.as_ref().is_some_and(|members| members.is_empty());
-    !is_builtin(network) && is_empty && network.services.is_none()
-}
 
 fn format(network: &v1::Network, verbose: bool) -> Network {
     let mut shown = Network::new(network, verbose);
@@ -58,7 +40,7 @@ fn format(network: &v1::Network, verbose: bool) -> Network {
     shown
 }
 
-async fn all(call: &Call) -> Result<Vec<Network>> {
+async fn all(call: &Call) -> Result<Vec<v1::Network>> {
     let mut networks = rpc!(call, local_networks.list(ListNetworksRequest {})).await?.networks;
     match rpc!(call, networks.list(ListNetworksRequest {})).await {
         Ok(answer) => networks.extend(answer.networks),
@@ -66,11 +48,13 @@ async fn all(call: &Call) -> Result<Vec<Network>> {
         Err(status) if needs_manager(&status) || status.code() == Code::Unavailable => {}
         Err(status) => return Err(status.into()),
     }
-    Ok(networks.iter().map(|network| format(network, false)).collect())
+    Ok(networks)
 }
 
 pub async fn list(call: &Call) -> Reply {
-    reply::json(filter::select(call, &RULES, all(call).await?)?)
+    let mut networks = all(call).await?;
+    networks.retain(lists::networks(&call.query.filters()?)?);
+    reply::json(Vec::from_iter(networks.iter().map(|network| format(network, false))))
 }
 
 pub async fn inspect(call: &Call, name: &str) -> Reply {
@@ -109,7 +93,7 @@ pub async fn create(call: &Call) -> Reply {
 /// Converts the error for a new ingress network, with Docker's words if there is one already.
 async fn no_second_ingress(call: &Call, status: Status) -> Error {
     let all = all(call).await.unwrap_or_default();
-    match all.iter().find(|network| network.ingress) {
+    match all.iter().find(|network| network.spec.as_ref().is_some_and(|spec| spec.ingress)) {
         Some(present) => Error::conflict(Error::from(status).message)
             .begin_with(&format!("ingress network ({}) is already present", present.id)),
         None => status.into(),
@@ -184,9 +168,13 @@ pub async fn remove(call: &Call, name: &str) -> Reply {
 }
 
 pub async fn prune(call: &Call) -> Reply {
+    let selection = filter::of_prune(call, &[])?;
     // The tasks of a removed service leave their networks after their containers have ended.
     let mut left = all(call).await?;
-    left.retain(|it| it.scope == "swarm" && !is_builtin(it) && it.services.is_none());
+    left.retain(|it| {
+        let of_cluster = it.spec.as_ref().is_some_and(|spec| network::scope(spec) == "cluster");
+        of_cluster && !network::is_builtin(it) && it.vips.is_empty()
+    });
     let stopped = async {
         for network in &left {
             let _ = tasks_stopped(call, &network.id).await;
@@ -194,12 +182,15 @@ pub async fn prune(call: &Call) -> Reply {
     };
     // After an error or the timeout, the network counts as used.
     let _ = tokio::time::timeout(STOP_TIME, stopped).await;
-    let unused = all(call).await?.into_iter().filter(is_unused).collect();
     let mut removed = Vec::new();
-    let rules = filter::prune_rules(|it: &Network| &it.labels, |it| &it.created);
-    for network in filter::select(call, &rules, unused)? {
-        if filter::pruned(remove_one(call, &network.id, true).await)?.is_some() {
-            removed.push(network.name);
+    for v1::Network { id, meta, spec, .. } in
+        all(call).await?.into_iter().filter(network::is_unused)
+    {
+        let spec = spec.unwrap_or_default();
+        if selection.matches(&spec.labels, meta.and_then(|meta| meta.created_at))
+            && filter::pruned(remove_one(call, &id, true).await)?.is_some()
+        {
+            removed.push(spec.name);
         }
     }
     reply::json(Pruned { networks: Some(removed), ..Pruned::default() })

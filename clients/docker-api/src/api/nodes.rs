@@ -1,21 +1,15 @@
 //! `/nodes`
 
-use weft_docker_types::json::node::{Node, NodeSpec, TlsInfo};
+use weft_docker_types::{
+    filter::lists,
+    json::node::{Node, NodeSpec, TlsInfo},
+};
 use weft_proto::{
     v1::{self, Role},
     well_known::FieldMask,
 };
 
-use crate::{Call, Error, Reply, Rule, filter, reply};
-
-const RULES: [(&str, Rule<Node>); 6] = [
-    ("id", Rule::Prefix(|it| &it.id)),
-    ("label", Rule::Labels(|it| &it.description.engine.labels)),
-    ("membership", Rule::Test(|_, membership| membership == "accepted")),
-    ("name", Rule::Prefix(|it| &it.description.hostname)),
-    ("node.label", Rule::Labels(|it| &it.spec.labels)),
-    ("role", Rule::Word(|it| &it.spec.role)),
-];
+use crate::{Call, Error, Reply, reply};
 
 fn format(node: &v1::Node, answer: &v1::InspectClusterResponse) -> Node {
     let mut node = Node::new(node, None);
@@ -27,10 +21,10 @@ fn format(node: &v1::Node, answer: &v1::InspectClusterResponse) -> Node {
 }
 
 pub async fn list(call: &Call) -> Reply {
-    let nodes = rpc!(call, nodes.list(ListNodesRequest {})).await?.nodes;
+    let mut nodes = rpc!(call, nodes.list(ListNodesRequest {})).await?.nodes;
+    nodes.retain(lists::nodes(&call.query.filters()?)?);
     let cluster = rpc!(call, cluster.inspect(InspectClusterRequest {})).await?;
-    let nodes = nodes.iter().map(|node| format(node, &cluster)).collect();
-    reply::json(filter::select(call, &RULES, nodes)?)
+    reply::json(Vec::from_iter(nodes.iter().map(|node| format(node, &cluster))))
 }
 
 pub async fn inspect(call: &Call, name: &str) -> Reply {

@@ -5,8 +5,9 @@ use http::HeaderValue;
 use serde_json::Value;
 use tonic::Streaming;
 use weft_docker_types::{
+    filter::lists,
     json::{
-        plugin::{Plugin, Privilege, has_capability},
+        plugin::{Plugin, Privilege},
         registry::Progress,
     },
     read,
@@ -15,18 +16,12 @@ use weft_image::name::ImageName;
 use weft_proto::v1::{self, install_plugin_response::Event};
 
 use super::registry::{credentials, progress};
-use crate::{Call, Error, Reply, Result, Rule, filter, reply};
-
-const RULES: [(&str, Rule<v1::ManagedPlugin>); 3] = [
-    ("capability", Rule::Test(has_capability)),
-    ("enabled", Rule::Is(|plugin| plugin.enabled)),
-    // The name in Docker's reference of the API.
-    ("enable", Rule::Is(|plugin| plugin.enabled)),
-];
+use crate::{Call, Error, Reply, Result, reply};
 
 pub async fn list(call: &Call) -> Reply {
     let plugins = call.visible(rpc!(call, plugins.list(ListPluginsRequest {})).await?.plugins);
-    reply::json(Vec::from_iter(filter::select(call, &RULES, plugins)?.into_iter().map(Plugin::new)))
+    let matches = lists::plugins(&call.query.filters()?)?;
+    reply::json(Vec::from_iter(plugins.into_iter().filter(matches).map(Plugin::new)))
 }
 
 pub async fn inspect(call: &Call, name: &str) -> Reply {

@@ -2,25 +2,19 @@
 
 use tonic::Code;
 use weft_docker_types::{
+    filter::lists,
     json::secret::{Secret, SecretSpec},
     objects,
 };
 use weft_proto::v1::{self, SecretKind};
 
-use crate::{Call, Error, Reply, Result, Rule, filter, reply};
+use crate::{Call, Error, Reply, Result, reply};
 
 objects! {
     struct Created {
         "ID" id: String,
     }
 }
-
-const RULES: [(&str, Rule<Secret>); 4] = [
-    ("id", Rule::Prefix(|it| &it.id)),
-    ("label", Rule::Labels(|it| &it.spec.labels)),
-    ("name", Rule::Prefix(|it| &it.spec.name)),
-    ("names", Rule::Word(|it| &it.spec.name)),
-];
 
 fn kind(call: &Call) -> SecretKind {
     let is_config = call.path.trim_start_matches('/').starts_with("configs");
@@ -53,9 +47,10 @@ async fn get(call: &Call, name: &str) -> Result<v1::Secret> {
 }
 
 pub async fn list(call: &Call) -> Reply {
-    let secrets =
+    let mut secrets =
         rpc!(call, secrets.list(ListSecretsRequest { kind: kind(call).into() })).await?.secrets;
-    let mut found = filter::select(call, &RULES, secrets.iter().map(Secret::new).collect())?;
+    secrets.retain(lists::secrets(&call.query.filters()?)?);
+    let mut found = Vec::from_iter(secrets.iter().map(Secret::new));
     // Docker lists configs with their content, which Portainer decodes.
     if kind(call) == SecretKind::Config && !call.is_read_only() {
         for config in &mut found {

@@ -1,8 +1,8 @@
 //! `/services`
 
-use serde_json::Value;
 use weft_client::request_id;
 use weft_docker_types::{
+    filter::lists,
     json::{Trunc, meta::View, service::Service, service_spec::ServiceSpec},
     objects,
     text::escape::shown,
@@ -10,7 +10,7 @@ use weft_docker_types::{
 use weft_operations::volumes::unnamed;
 use weft_proto::{v1, well_known::FieldMask};
 
-use crate::{Call, Error, Reply, Result, Rule, filter, reply};
+use crate::{Call, Error, Reply, Result, reply};
 
 objects! {
     /// The answer to a request that creates or updates a service.
@@ -18,20 +18,6 @@ objects! {
         "ID" id: String [omitempty],
         "Warnings" warnings: Vec<String>,
     }
-}
-
-const RULES: [(&str, Rule<Service>); 5] = [
-    ("id", Rule::Prefix(|it| &it.id)),
-    ("label", Rule::Labels(|it| &it.spec.labels)),
-    ("mode", Rule::Test(has_mode)),
-    ("name", Rule::Prefix(|it| &it.spec.name)),
-    ("runtime", Rule::Word(|it| it.spec.template.runtime.as_str().unwrap_or_default())),
-];
-
-fn has_mode(service: &Service, mode: &str) -> bool {
-    let modes = Value::from(service.spec.mode.clone());
-    let mut modes = modes.as_object().into_iter().flatten();
-    modes.any(|(name, _)| name.eq_ignore_ascii_case(&mode.replace('-', "")))
 }
 
 pub async fn get(call: &Call, name: &str) -> Result<v1::Service> {
@@ -48,13 +34,14 @@ pub async fn networks(call: &Call) -> Result<Vec<v1::Network>> {
 }
 
 pub async fn list(call: &Call) -> Reply {
-    let (services, networks) = (all(call).await?, networks(call).await?);
+    let (mut services, networks) = (all(call).await?, networks(call).await?);
+    services.retain(lists::services(&call.query.filters()?)?);
     let mut services =
         Vec::from_iter(services.iter().map(|it| Service::new(it, View::Api(&networks))));
     if !call.query.flag("status") {
         services.iter_mut().for_each(|service| service.status = None);
     }
-    reply::json(filter::select(call, &RULES, services)?)
+    reply::json(services)
 }
 
 pub async fn inspect(call: &Call, name: &str) -> Reply {

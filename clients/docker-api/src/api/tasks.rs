@@ -2,22 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use weft_docker_types::{filter::Filters, json::task::Task};
+use weft_docker_types::{
+    filter::lists::{self, ShownTask},
+    json::task::Task,
+};
 use weft_proto::v1;
 
 use super::services;
-use crate::{Call, Reply, Result, Rule, filter, reply};
-
-const RULES: [(&str, Rule<Task>); 8] = [
-    ("_up-to-date", Rule::Applied),
-    ("desired-state", Rule::Word(|it| it.desired_state)),
-    ("id", Rule::Prefix(|it| &it.id)),
-    ("label", Rule::Applied),
-    ("name", Rule::Applied),
-    ("node", Rule::Applied),
-    ("runtime", Rule::Test(|_, runtime| runtime == "container")),
-    ("service", Rule::Applied),
-];
+use crate::{Call, Reply, Result, filter, reply};
 
 pub async fn get(call: &Call, name: &str) -> Result<v1::Task> {
     let answer = rpc!(call, tasks.get(GetTaskRequest { task: name.into() })).await?;
@@ -51,7 +43,8 @@ async fn candidates(call: &Call) -> Result<BTreeMap<String, v1::Task>> {
 }
 
 pub async fn list(call: &Call) -> Reply {
-    let filters = Filters::new(&call.query.filters()?, &RULES.map(|(key, _)| key))?;
+    let other_keys = ["_up-to-date", "label", "node", "service"];
+    let (matches, filters) = lists::tasks(&call.query.filters()?, &other_keys)?;
     let tasks = candidates(call).await?;
     let (services, networks) = (services::all(call).await?, services::networks(call).await?);
     let services: BTreeMap<_, _> = services.iter().map(|service| (&service.id, service)).collect();
@@ -63,10 +56,12 @@ pub async fn list(call: &Call) -> Reply {
             None => &task.container.as_ref()?.labels,
         };
         let is_current = service.is_some_and(|service| service.spec_version == task.spec_version);
-        let matches = filters.labels("label", labels)
-            && filters.prefix_of("name", &task.container_name)
-            && filters.any("_up-to-date", |_| is_current);
-        matches.then(|| Task::for_api(task, service, &networks))
+        if !filters.labels("label", labels) || !filters.any("_up-to-date", |_| is_current) {
+            return None;
+        }
+        let shown = Task::for_api(task, service, &networks);
+        let (name, desired_state) = (&task.container_name, shown.desired_state);
+        matches(ShownTask { id: &shown.id, name, desired_state }).then_some(shown)
     });
-    reply::json(filter::select(call, &RULES, values.collect())?)
+    reply::json(Vec::from_iter(values))
 }

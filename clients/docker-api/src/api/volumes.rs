@@ -1,19 +1,15 @@
 //! `/volumes`
 
-use weft_docker_types::json::{
-    answer::{Pruned, Volumes},
-    volume::{Create, Volume, is_kept},
+use weft_docker_types::{
+    filter::lists,
+    json::{
+        answer::{Pruned, Volumes},
+        volume::{Create, Volume, is_kept},
+    },
 };
 use weft_proto::v1;
 
-use crate::{Call, Reply, Result, Rule, filter, reply};
-
-const RULES: [(&str, Rule<Volume>); 4] = [
-    ("dangling", Rule::Is(|it| it.usage.iter().all(|usage| usage.users == 0))),
-    ("driver", Rule::Word(|it| &it.driver)),
-    ("label", Rule::Labels(|it| &it.labels)),
-    ("name", Rule::Pattern(|it| &it.name)),
-];
+use crate::{Call, Reply, Result, filter, reply};
 
 pub async fn all(call: &Call, sizes: bool) -> Result<Vec<v1::Volume>> {
     Ok(call.visible(rpc!(call, volumes.list(ListVolumesRequest { sizes })).await?.volumes))
@@ -21,10 +17,9 @@ pub async fn all(call: &Call, sizes: bool) -> Result<Vec<v1::Volume>> {
 
 pub async fn list(call: &Call) -> Reply {
     let answer = rpc!(call, volumes.list(ListVolumesRequest {})).await?;
-    let volumes = call.visible(answer.volumes).into_iter().map(Volume::with_usage).collect();
-    let mut volumes = filter::select(call, &RULES, volumes)?;
-    // Sizes take time, and were not measured.
-    volumes.iter_mut().for_each(|volume| volume.usage = None);
+    let matches = lists::volumes(&call.query.filters()?)?;
+    let volumes =
+        call.visible(answer.volumes).into_iter().filter(matches).map(Volume::new).collect();
     let warnings = Some(answer.warnings).filter(|warnings| !warnings.is_empty());
     reply::json(Volumes { volumes, warnings })
 }
@@ -57,16 +52,15 @@ pub async fn prune(call: &Call) -> Reply {
         volume.used_by.is_empty() && !is_kept(volume) && (named || volume.anonymous)
     });
     volumes.retain(|volume| volume.driver.is_empty() && volume.options.is_empty());
-    let mut rules = filter::prune_rules(|it: &Volume| &it.labels, |it| &it.created_at);
-    rules.push(("all", Rule::Applied));
+    let selection = filter::of_prune(call, &["all"])?;
+    volumes.retain(|volume| selection.matches(&volume.labels, volume.created));
     let (mut removed, mut reclaimed) = (Vec::new(), 0);
-    let volumes = volumes.into_iter().map(Volume::with_usage).collect();
-    for Volume { name, usage, .. } in filter::select(call, &rules, volumes)? {
+    for v1::Volume { name, size, .. } in volumes {
         let removal =
             change!(call, volumes.remove(RemoveVolumeRequest { name: name.clone() })).await;
         if filter::pruned(removal)?.is_some() {
             removed.push(name);
-            reclaimed += usage.map_or(0, |usage| usage.size);
+            reclaimed += size;
         }
     }
     reply::json(Pruned { volumes: Some(removed), reclaimed: Some(reclaimed), ..Pruned::default() })

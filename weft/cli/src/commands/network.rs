@@ -34,10 +34,9 @@ use crate::{
 use options::missing_parent;
 use weft_client::{Client, call, request_id, retry, status::is_forbidden};
 use weft_docker_types::{
-    filter::Filters,
+    filter::lists,
     json::{self as docker, Trunc},
     text::escape::{one_line, what},
-    values::boolean,
 };
 
 /// Time for the tasks of a removed service to leave their network.
@@ -88,35 +87,14 @@ async fn create(client: &Client, args: &NetworkCreateArgs, context: &mut Context
 }
 
 async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Result {
-    let keys = ["name", "id", "driver", "scope", "label", "type", "dangling"];
-    let filters = Filters::new(&args.filters, &keys)?;
-    filters.check("dangling", boolean)?;
-    let names = filters.pattern("name")?;
+    let matches = lists::networks(&args.filters)?;
     let mut networks = all(client, "network ls", context).await?;
-    networks.retain(|network| {
-        let spec = network.spec.clone().unwrap_or_default();
-        names.matches(&spec.name)
-            && filters.prefix_of("id", &network.id)
-            && filters.word("driver", &spec.driver)
-            && filters.any("scope", |value| scope_fits(value, docker::network::scope(&spec)))
-            && filters.labels("label", &spec.labels)
-            && filters.any("dangling", |value| boolean(value) == Ok(network.endpoints.is_empty()))
-            && filters.word("type", if predefined(&spec) { "builtin" } else { "custom" })
-    });
+    networks.retain(matches);
     networks.sort_by_key(|network| network.spec.as_ref().map(|spec| spec.name.clone()));
     let trunc = Trunc::unless(args.no_trunc);
     let rows: Vec<_> =
         networks.iter().map(|network| docker::network::row(network, trunc)).collect();
     list::print(docker::network::COLUMNS, &rows, style(args), context.out)
-}
-
-/// Docker calls the cluster scope `swarm`.
-fn scope_fits(asked: &str, scope: &str) -> bool {
-    asked == scope || (scope == "cluster" && matches!(asked, "swarm" | "global"))
-}
-
-fn predefined(spec: &v1::NetworkSpec) -> bool {
-    matches!(spec.name.as_str(), "bridge" | "host" | "none" | "ingress")
 }
 
 async fn inspect_networks(

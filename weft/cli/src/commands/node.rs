@@ -6,7 +6,7 @@ use tokio::time::Instant;
 use tonic::Status;
 use weft_client::{Client, call, request_id};
 use weft_docker_types::{
-    filter::Filters,
+    filter::{Filters, lists},
     json::{self as docker, Trunc, task::Resolve},
     text::escape::{one_line, what},
 };
@@ -88,18 +88,9 @@ pub async fn list(client: &Client) -> Result<Vec<v1::Node>> {
 }
 
 async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Result {
-    let filters =
-        Filters::new(&args.filters, &["id", "name", "role", "membership", "label", "node.label"])?;
+    let matches = lists::nodes(&args.filters)?;
     let mut nodes = list(client).await?;
-    nodes.retain(|node| {
-        let spec = node.spec.clone().unwrap_or_default();
-        filters.prefix_of("id", &node.id)
-            && filters.part_of("name", &node.hostname)
-            && filters.word("role", docker::node::role(spec.role()))
-            && filters.word("membership", "accepted")
-            && filters.labels("label", &spec.labels)
-            && filters.labels("node.label", &spec.labels)
-    });
+    nodes.retain(matches);
     nodes.sort_by(|a, b| (&a.hostname, a.number).cmp(&(&b.hostname, b.number)));
     let own = client.cluster().info(v1::InfoRequest {}).await;
     let own = own.map(|answer| answer.into_inner().node_id).unwrap_or_default();

@@ -5,10 +5,9 @@ use std::io::IsTerminal as _;
 use tonic::{Status, Streaming};
 use weft_client::{Client, call, once, request_id, retry};
 use weft_docker_types::{
-    filter::Filters,
+    filter::lists,
     json as docker,
     text::escape::{one_line, what},
-    values::boolean,
 };
 use weft_image::name::ImageName;
 use weft_proto::v1::{self, install_plugin_response::Event};
@@ -95,18 +94,13 @@ async fn remove(client: &Client, name: &str, force: bool) -> Result<String> {
 }
 
 async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Result {
-    let filters = Filters::new(&args.filters, &["capability", "enabled"])?;
-    filters.check("enabled", boolean)?;
+    let matches = lists::plugins(&args.filters)?;
     let answer = call!(client, "plugin ls", plugins.list(v1::ListPluginsRequest {}))?;
     let (mut rows, mut notices) = (Vec::new(), Vec::new());
-    for plugin in &answer.plugins {
-        if filters.any("enabled", |value| boolean(value) == Ok(plugin.enabled))
-            && filters.any("capability", |value| docker::plugin::has_capability(plugin, value))
-        {
-            rows.push(docker::plugin::row(plugin, args.no_trunc));
-            if !plugin.error.is_empty() {
-                notices.push(format!("plugin {} does not run: {}", plugin.name, plugin.error));
-            }
+    for plugin in answer.plugins.iter().filter(|plugin| matches(plugin)) {
+        rows.push(docker::plugin::row(plugin, args.no_trunc));
+        if !plugin.error.is_empty() {
+            notices.push(format!("plugin {} does not run: {}", plugin.name, plugin.error));
         }
     }
     list::print(docker::plugin::COLUMNS, &rows, style(args), context.out)?;

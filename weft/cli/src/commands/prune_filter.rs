@@ -1,41 +1,21 @@
 //! Selects and reports the objects that `prune` removes. The client applies `--filter`.
 
-use std::collections::BTreeMap;
-
-use jiff::Timestamp;
 use tonic::{Code, Status};
 use weft_client::{Client, request_id};
-use weft_docker_types::{
-    filter::Filters,
-    json::image,
-    protobuf::ProtoTimestamp,
-    text::{escape::one_line, time::timestamp},
-    values,
-};
+use weft_docker_types::{filter::prune::PruneFilter, json::image, text::escape::one_line};
 use weft_proto::v1;
 
 use crate::{args::PruneFilterArgs, commands::Context, error::Result};
 
 pub struct Matching {
-    filters: Filters,
-    until: Option<Timestamp>,
+    filter: PruneFilter,
 }
 
 impl Matching {
     /// Returns `None` without filters.
     pub fn new(args: &PruneFilterArgs, context: &Context<'_>) -> Result<Option<Self>> {
-        let filters = Filters::new(&args.filters, &["label", "label!", "until"])?;
-        filters.check("until", values::since)?;
-        let until =
-            filters.all("until").flat_map(values::since).map(|it| it.at((context.now)())).min();
-        Ok((!args.filters.is_empty()).then_some(Self { filters, until }))
-    }
-
-    fn matches(&self, labels: &BTreeMap<String, String>, created: Option<ProtoTimestamp>) -> bool {
-        let created = created.as_ref().and_then(timestamp);
-        self.filters.labels("label", labels)
-            && !self.filters.spares(labels)
-            && self.until.is_none_or(|until| created.is_some_and(|created| created < until))
+        let filter = PruneFilter::new(&args.filters, &[], (context.now)())?;
+        Ok((!args.filters.is_empty()).then_some(Self { filter }))
     }
 
     pub async fn containers(&self, client: &Client) -> Result<Vec<String>, Status> {
@@ -50,7 +30,7 @@ impl Matching {
             // As without a filter, tasks and containers that wait for their restart stay.
             if one.service_id.is_empty()
                 && ["created", "exited", "dead"].contains(&one.status.as_str())
-                && self.matches(&one.labels, one.created_at)
+                && self.filter.matches(&one.labels, one.created_at)
                 && unless_used(client.containers().remove(request).await)?.is_some()
             {
                 removed.push(one.id);
@@ -73,7 +53,7 @@ impl Matching {
         {
             let spec = one.spec.unwrap_or_default();
             if spec.ingress
-                || !self.matches(&spec.labels, one.meta.and_then(|meta| meta.created_at))
+                || !self.filter.matches(&spec.labels, one.meta.and_then(|meta| meta.created_at))
             {
                 continue;
             }
@@ -110,7 +90,7 @@ impl Matching {
             let is_selected = (all || one.anonymous)
                 && one.options.is_empty()
                 && one.driver.is_empty()
-                && self.matches(&one.labels, one.created);
+                && self.filter.matches(&one.labels, one.created);
             if is_selected && weft_docker_types::json::volume::is_kept(&one) {
                 pruned.bound.extend(one.used_by.is_empty().then_some(one.name));
             } else if is_selected && unless_used(client.volumes().remove(request).await)?.is_some()
@@ -145,7 +125,7 @@ impl Matching {
                 only_unused: true,
                 request_id: request_id(),
             };
-            if self.matches(&labels, one.created)
+            if self.filter.matches(&labels, one.created)
                 && let Some(removed) = unless_used(client.images().remove(request).await)?
             {
                 pruned.untagged.extend(removed.untagged);

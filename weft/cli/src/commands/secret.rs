@@ -10,7 +10,7 @@ use std::{
 use tonic::Status;
 use weft_client::{Client, call, pages, request_id, retry};
 use weft_docker_types::{
-    filter::Filters,
+    filter::lists,
     json::{self as docker, Trunc, node::capitalize},
     text::escape::what,
 };
@@ -107,16 +107,10 @@ impl Secrets<'_> {
     }
 
     async fn ls(&self, args: &ListArgs, context: &mut Context<'_>) -> Result {
-        let filters = Filters::new(&args.filters, &["id", "label", "name", "names"])?;
+        let matches = lists::secrets(&args.filters)?;
         let request = v1::ListSecretsRequest { kind: self.wire_kind(), ..Default::default() };
         let mut secrets = pages!(self.client, &self.command("ls"), secrets, request)?;
-        secrets.retain(|secret| {
-            let spec = secret.spec.clone().unwrap_or_default();
-            filters.prefix_of("id", &secret.id)
-                && filters.prefix_of("name", &spec.name)
-                && filters.word("names", &spec.name)
-                && filters.labels("label", &spec.labels)
-        });
+        secrets.retain(matches);
         secrets.sort_by_key(|secret| secret.spec.as_ref().map(|spec| spec.name.clone()));
         let (now, trunc) = ((context.now)(), Trunc::unless(args.no_trunc));
         let rows: Vec<_> = secrets.iter().map(|one| docker::secret::row(one, now, trunc)).collect();

@@ -3,7 +3,7 @@
 use tonic::Code;
 use weft_client::{Client, call, pages, request_id, retry};
 use weft_docker_types::{
-    filter::Filters,
+    filter::lists::{self, ShownTask},
     json::{self as docker, Trunc, schedule::Runs, task::Resolve},
     row::{Columns, Row},
     text::escape::what,
@@ -173,14 +173,7 @@ pub async fn print_services(
     args: &ListArgs,
     context: &mut Context<'_>,
 ) -> Result {
-    let filters = Filters::new(&args.filters, &["id", "name", "mode", "label"])?;
-    services.retain(|service| {
-        let spec = service.spec.clone().unwrap_or_default();
-        filters.prefix_of("name", &spec.name)
-            && filters.prefix_of("id", &service.id)
-            && filters.word("mode", &docker::service::mode(&spec).replace(' ', "-"))
-            && filters.labels("label", &spec.labels)
-    });
+    services.retain(lists::services(&args.filters)?);
     services.sort_by_key(|service| service.spec.as_ref().map(|spec| spec.name.clone()));
     let trunc = Trunc::unless(args.no_trunc);
     let is_table = !args.quiet && args.format.as_deref().is_none_or(|it| it.trim() == "table");
@@ -239,18 +232,17 @@ pub fn print_tasks(
     resolve: Resolve,
     context: &mut Context<'_>,
 ) -> Result {
-    let filters = Filters::new(&args.filters, &["id", "name", "node", "desired-state"])?;
+    let (matches, filters) = lists::tasks(&args.filters, &["node"])?;
     // A host name such as db1 may also be the start of another node's ID.
     let hosts =
         std::collections::BTreeSet::from_iter(tasks.iter().map(|it| it.node_hostname.clone()));
     tasks.retain(|task| {
-        filters.prefix_of("id", &task.id)
-            && filters.prefix_of("name", &task.name)
+        let desired_state = docker::task::desired(task.desired_state());
+        matches(ShownTask { id: &task.id, name: &task.name, desired_state })
             && filters.any("node", |node| {
                 task.node_hostname == node
                     || (task.node_id.starts_with(node) && !hosts.contains(node))
             })
-            && filters.word("desired-state", docker::task::desired(task.desired_state()))
     });
     docker::task::sort(&mut tasks);
     let trunc = Trunc::unless(args.no_trunc);

@@ -1,7 +1,7 @@
 //! `weft volume ls`: the volumes of one node, or on a manager those of all.
 
 use weft_client::{Client, call};
-use weft_docker_types::{filter::Filters, json::volume as docker, values::boolean};
+use weft_docker_types::{filter::lists, json::volume as docker};
 use weft_operations::volumes::cluster::{self as volumes, Listed};
 use weft_proto::v1;
 
@@ -10,9 +10,7 @@ use crate::{args::volume::VolumeLsArgs, error::Result, output::list};
 
 pub(super) async fn ls(client: &Client, args: &VolumeLsArgs, context: &mut Context<'_>) -> Result {
     let VolumeLsArgs { list: args, cluster, all_nodes } = args;
-    let filters = Filters::new(&args.filters, &["dangling", "driver", "label", "name"])?;
-    filters.check("dangling", boolean)?;
-    let names = filters.pattern("name")?;
+    let matches = lists::volumes(&args.filters)?;
     let asks_for = |field| args.format.as_deref().is_some_and(|format| format.contains(field));
     let is_table = !args.quiet && args.format.is_none();
     let asks_for_place = [".Node", ".Services", ".UsedBy"].into_iter().any(asks_for);
@@ -36,15 +34,7 @@ pub(super) async fn ls(client: &Client, args: &VolumeLsArgs, context: &mut Conte
         }
     };
     print_notices(&warnings, context)?;
-    volumes.retain(|Listed { volume, binding, .. }| {
-        let is_dangling =
-            volume.used_by.is_empty() && !weft_docker_types::json::volume::is_kept(volume);
-        (binding.is_some() || !cluster)
-            && names.matches(&volume.name)
-            && filters.any("driver", |name| docker::has_driver(volume, name))
-            && filters.labels("label", &volume.labels)
-            && filters.any("dangling", |value| boolean(value) == Ok(is_dangling))
-    });
+    volumes.retain(|it| (it.binding.is_some() || !cluster) && matches(&it.volume));
     volumes.sort_by(|a, b| (&a.volume.name, &a.node).cmp(&(&b.volume.name, &b.node)));
     let row = |it: &Listed| {
         let mut row = docker::row(&it.volume, it.is_sized);
