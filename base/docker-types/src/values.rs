@@ -16,7 +16,7 @@ use std::{net::IpAddr, time::Duration};
 use ipnet::IpNet;
 use jiff::{Timestamp, civil, tz::TimeZone};
 use weft_image::{archive::LayoutPath, platform::Platform};
-use weft_model::spec::OCI_LAYOUT;
+use weft_model::spec::{Constraint, OCI_LAYOUT};
 use weft_proto::v1;
 
 use crate::text::escape::shown;
@@ -189,38 +189,8 @@ pub fn network(text: &str) -> Result<v1::NetworkAttachmentSpec, ValueError> {
 
 /// Checks a constraint, `KEY==VALUE` or `KEY!=VALUE`, with one of the known keys.
 pub fn constraint(text: &str) -> Result<String, String> {
-    const KEYS: &str = "node.id, node.hostname, node.ip, node.role, node.platform.os, \
-                        node.platform.arch, node.labels.NAME, service";
-    let split = text.find("==").or_else(|| text.find("!="));
-    let Some(at) = split else {
-        return Err("expected KEY==VALUE or KEY!=VALUE, such as node.role==worker".into());
-    };
-    let (key, value) = (text[..at].trim(), text[at + 2..].trim());
-    if value.is_empty() {
-        return Err("missing value after the operator".into());
-    }
-    if value.starts_with('=') || key.ends_with('=') {
-        return Err("the operator must be == or !=".into());
-    }
-    let lower = key.to_ascii_lowercase();
-    let plain = matches!(
-        lower.as_str(),
-        "node.id"
-            | "node.hostname"
-            | "node.ip"
-            | "node.role"
-            | "node.platform.os"
-            | "node.platform.arch"
-            | "service"
-    );
-    let labelled = ["node.labels.", "engine.labels."]
-        .iter()
-        .any(|prefix| lower.strip_prefix(prefix).is_some_and(|name| !name.is_empty()));
-    if plain || labelled {
-        Ok(text.to_owned())
-    } else {
-        Err(format!("unknown key {:?}: use {KEYS}", shown(key)))
-    }
+    text.parse().and_then(|it: Constraint| it.check()).map_err(|error| error.reason)?;
+    Ok(text.to_owned())
 }
 
 /// Checks a placement preference, `spread=node.labels.NAME`.

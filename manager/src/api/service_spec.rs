@@ -51,9 +51,19 @@ pub(super) fn parse_spec(
     }
     state.confine(&mut spec);
     refuse_duplicate_networks(state, &spec).map_err(|error| invalid(&error))?;
+    check_new_constraints(state, &spec).map_err(|error| invalid(&error))?;
     spec.check().and_then(|()| templates::check(&spec)).map_err(|error| invalid(&error))?;
     crate::dispatcher::check_total(&spec).map_err(|error| invalid(&error))?;
     Ok(spec)
+}
+
+/// Checks the constraints that no service has yet. A stored one must not block other changes.
+fn check_new_constraints(state: &State, spec: &ServiceSpec) -> Result<(), Invalid> {
+    spec.placement.constraints.iter().try_for_each(|constraint| {
+        let is_stored =
+            || state.services().any(|it| it.spec.placement.constraints.contains(constraint));
+        constraint.check().or_else(|error| if is_stored() { Ok(()) } else { Err(error) })
+    })
 }
 
 /// Refuses duplicate networks by name; the check of the spec itself would name them by ID.

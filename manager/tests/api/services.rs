@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use tonic::Code;
-use weft_model::spec::Role;
+use weft_model::{
+    command::{Command, UpdateKind},
+    spec::Role,
+};
 use weft_proto::{
     convert::{details::info, session::Reports},
     v1::{
@@ -81,6 +84,27 @@ async fn invalid_services_are_refused() {
     refused_for(answer, Code::AlreadyExists, "service web already exists");
     let back = wire!(RollbackServiceRequest { service: "web" });
     refused_for(node.services().rollback(back).await, Code::FailedPrecondition, "no previous spec");
+}
+
+#[tokio::test]
+async fn malformed_constraint_is_refused_unless_it_is_stored() {
+    let node = manager().await;
+    let constrained = |argument| {
+        let mut spec = web(0, argument);
+        spec.placement.get_or_insert_default().constraints.push("node.role===x".to_owned());
+        spec
+    };
+    let answer = node.create_service(constrained("a")).await;
+    refused_for(answer, Code::InvalidArgument, "the operator must be");
+
+    let id = node.create_service(web(0, "a")).await.unwrap().id.parse().unwrap();
+    let stored = node.manager().view().service(id).unwrap().clone();
+    let mut spec = weft_model::spec::ServiceSpec::clone(&stored.spec);
+    spec.placement.constraints.push("node.role===x".parse().unwrap());
+    let (spec, vips, kind) = (spec.into(), stored.vips.clone(), UpdateKind::Update);
+    node.write(Command::UpdateService { id, expect: None, spec, vips, kind }).await;
+    let update = wire!(UpdateServiceRequest { service: "web", spec: Some(constrained("b")) });
+    node.services().update(update).await.unwrap();
 }
 
 #[tokio::test]

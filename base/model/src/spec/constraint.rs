@@ -7,6 +7,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 
 use super::{Field, Invalid};
 
+const OPERATORS: &str = "the operator must be == or !=";
+
 /// A condition on the node of a task.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Constraint {
@@ -44,6 +46,29 @@ pub enum Affinity {
 }
 
 impl Constraint {
+    /// Refuses in new input what Swarm refuses. Parsing does not, because it also reads stored specs.
+    pub fn check(&self) -> Result<(), Invalid> {
+        let refusal = |reason: String| Err(invalid(&self.to_string(), &reason));
+        if self.value.starts_with('=') {
+            return refusal(OPERATORS.to_owned());
+        }
+        // Unlike in Swarm, each label that a node can have may be named, whatever its characters.
+        if let Key::Label(label) | Key::EngineLabel(label) = &self.key {
+            let has_operator = |text: &str| text.contains("==") || text.contains("!=");
+            return match has_operator(label) || has_operator(&self.value) {
+                true => refusal("has two operators; give one constraint for each".to_owned()),
+                false => Ok(()),
+            };
+        }
+        let is_allowed = |c: char| {
+            c.is_ascii_alphanumeric() || c.is_ascii_whitespace() || r":-_.*()?+[]\^$|/".contains(c)
+        };
+        match self.value.chars().find(|c| !is_allowed(*c)) {
+            Some(other) => refusal(format!("the value must not contain {other:?}")),
+            None => Ok(()),
+        }
+    }
+
     pub(crate) fn affinity(&self) -> Option<(Affinity, &str)> {
         let affinity = match self.equal {
             Comparison::Equal => Affinity::Beside,
@@ -74,14 +99,11 @@ impl FromStr for Constraint {
     type Err = Invalid;
 
     fn from_str(text: &str) -> Result<Self, Invalid> {
-        let invalid = |reason: &str| {
-            Invalid::new(Field::Constraint, text, reason)
-                .hint("write it as node.labels.KEY==VALUE or node.role!=manager")
-        };
+        let invalid = |reason: &str| invalid(text, reason);
         let (key, equal, value) = match (text.split_once("=="), text.split_once("!=")) {
             (Some((key, value)), _) => (key, Comparison::Equal, value),
             (None, Some((key, value))) => (key, Comparison::NotEqual, value),
-            (None, None) => return Err(invalid("has neither == nor !=")),
+            (None, None) => return Err(invalid("expected KEY==VALUE or KEY!=VALUE")),
         };
         let (key, value) = (key.trim(), value.trim());
         if value.is_empty() {
@@ -89,7 +111,7 @@ impl FromStr for Constraint {
         }
         // It is stored without the spaces, and would then be parsed differently.
         if key.ends_with('=') || (equal == Comparison::NotEqual && value.starts_with('=')) {
-            return Err(invalid("the operator must be == or !="));
+            return Err(invalid(OPERATORS));
         }
         let lower = key.to_ascii_lowercase();
         // Only the label itself is case-sensitive.
@@ -118,6 +140,11 @@ impl FromStr for Constraint {
         };
         Ok(Self { key, equal, value: value.to_owned() })
     }
+}
+
+fn invalid(text: &str, reason: &str) -> Invalid {
+    Invalid::new(Field::Constraint, text, reason)
+        .hint("write it as node.labels.KEY==VALUE or node.role!=manager")
 }
 
 impl fmt::Display for Constraint {
@@ -174,6 +201,25 @@ mod tests {
         for bad in ["", "node.role", "node.labels.==x", "engine.labels.==x", "role==x", "node.id=="]
         {
             assert!(bad.parse::<Constraint>().is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn what_swarm_refuses_is_no_new_input_but_still_loads() {
+        for (text, reason) in [
+            ("node.role===x", OPERATORS),
+            ("node.labels.a===x", OPERATORS),
+            ("node.role!=\"manager\"", "must not contain '\"'"),
+            ("node.hostname==a,b", "must not contain ','"),
+            ("node.labels.a==b && node.role==worker", "two operators"),
+            ("node.labels.a!=b==c", "two operators"),
+        ] {
+            let stored: Constraint = serde_json::from_value(text.into()).unwrap();
+            assert_eq!(stored.to_string(), text);
+            assert!(stored.check().is_err_and(|it| it.reason.contains(reason)), "{text}");
+        }
+        for text in ["node.ip!=fd00::/8", "node.hostname==a-1.b", "engine.labels.a/b==Café, k=v"] {
+            assert_eq!(text.parse::<Constraint>().unwrap().check(), Ok(()));
         }
     }
 
