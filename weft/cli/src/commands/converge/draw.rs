@@ -5,7 +5,10 @@ use std::{collections::BTreeMap, io::Write};
 use weft_docker_types::text::escape::one_line;
 use weft_manager_converge::{Line, Verdict, View};
 
-use crate::error::Result;
+use crate::{
+    error::Result,
+    output::progress::{Screen, bar, cut},
+};
 
 /// Maximum number of bars; of more tasks only the total is shown, as in Docker.
 const MAX_BARS: usize = 20;
@@ -34,10 +37,7 @@ pub struct Printer {
     last: Option<(usize, usize, Vec<Line>)>,
     printed: BTreeMap<String, String>,
     overall: String,
-    /// Number of lines on the terminal to redraw.
-    drawn: usize,
-    /// Width of the terminal. Longer lines are cut, because wrapped lines cannot be redrawn.
-    columns: fn() -> usize,
+    screen: Screen,
 }
 
 impl Printer {
@@ -50,8 +50,7 @@ impl Printer {
             last: None,
             printed: BTreeMap::new(),
             overall: String::new(),
-            drawn: 0,
-            columns: terminal_columns,
+            screen: Screen::default(),
         }
     }
 
@@ -115,44 +114,13 @@ impl Printer {
     }
 
     fn draw(&mut self, view: &View, err: &mut dyn Write) -> Result {
-        let mut text = String::new();
-        if self.drawn > 0 {
-            // Move the cursor up to the first line.
-            text.push_str(&format!("\u{1b}[{}A", self.drawn));
-        }
         let mut lines = vec![self.overall(view)];
         let shown = self.shown(view);
         let width = shown.iter().map(|line| line.name.chars().count()).max().unwrap_or(0);
         let states = shown.iter().map(|line| line.state.len()).fold(STATE, usize::max);
-        lines.extend(shown.iter().map(|line| bar(line, width, states)));
-        let most = (self.columns)().saturating_sub(1);
-        for line in lines.iter().map(|line| cut(line, most)) {
-            // Clear the previous content of the line.
-            text.push_str(&format!("\r\u{1b}[2K{line}\n"));
-        }
-        // Clear the lines of removed tasks.
-        text.push_str("\u{1b}[J");
-        self.drawn = lines.len();
-        err.write_all(text.as_bytes())?;
-        err.flush()?;
-        Ok(())
+        lines.extend(shown.iter().map(|line| with_bar(line, width, states)));
+        Ok(self.screen.draw(&lines, err)?)
     }
-}
-
-/// Width of the terminal on standard error.
-fn terminal_columns() -> usize {
-    const USUAL: usize = 80;
-    terminal_size::terminal_size_of(std::io::stderr()).map_or(USUAL, |(width, _)| width.0.into())
-}
-
-/// Shortens a text to at most `most` characters.
-fn cut(text: &str, most: usize) -> String {
-    const MORE: &str = "...";
-    if text.chars().count() <= most {
-        return text.to_owned();
-    }
-    let head: String = text.chars().take(most.saturating_sub(MORE.len())).collect();
-    format!("{head}{MORE}")
 }
 
 fn words(line: &Line) -> String {
@@ -164,20 +132,19 @@ fn words(line: &Line) -> String {
     }
 }
 
-fn bar(line: &Line, width: usize, states: usize) -> String {
+fn with_bar(line: &Line, width: usize, states: usize) -> String {
     let name = one_line(&line.name);
     if !line.reason.is_empty() {
         return format!("{name:<width$}: {}", words(line));
     }
-    let full = BAR * line.step / Line::STEPS;
-    let head = if full < BAR { ">" } else { "" };
-    let bar = format!("{}{head}", "=".repeat(full.saturating_sub(head.len())));
-    format!("{name:<width$}: {:<states$} [{bar:<BAR$}]", line.state)
+    let bar = bar(line.step as u64, Line::STEPS as u64, BAR);
+    format!("{name:<width$}: {:<states$} {bar}", line.state)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::output::progress::Size;
 
     fn view(running: usize, states: &[(&'static str, usize, &str)]) -> View {
         let lines: Vec<Line> = states
@@ -219,7 +186,7 @@ mod tests {
     #[test]
     fn lines_are_cut_to_the_terminal_width() {
         let mut printer = Printer::new(Unit::Tasks, true, false);
-        printer.columns = || 40;
+        printer.screen.size = || Size { columns: 40, rows: 24 };
         let long = view(0, &[("preparing", 5, ""), ("pending", 2, &"no node ".repeat(20))]);
         let mut out = Vec::new();
         printer.update(&long, &mut out).unwrap();

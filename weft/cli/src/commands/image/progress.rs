@@ -6,7 +6,10 @@ use std::io::Write;
 use weft_docker_types::text::{escape::one_line, size::human};
 use weft_proto::v1::LayerProgress;
 
-use crate::{commands::terminal, error::Result};
+use crate::{
+    error::Result,
+    output::progress::{Screen, bar},
+};
 
 /// Maximum width of a bar in characters, as in Docker.
 const BAR: usize = 50;
@@ -15,22 +18,17 @@ const AROUND_BAR: usize = 48;
 /// Smallest bar that is shown.
 const MIN_BAR: usize = 10;
 
-/// Columns and rows of a terminal.
-type Screen = (usize, usize);
-
 /// Prints the layers of one image.
 #[derive(Debug)]
 pub(in crate::commands) struct Printer {
     terminal: bool,
     layers: Vec<LayerProgress>,
-    /// Number of lines on the terminal to redraw.
-    drawn: usize,
-    screen: fn() -> Screen,
+    screen: Screen,
 }
 
 impl Printer {
     pub(in crate::commands) fn new(terminal: bool) -> Self {
-        Self { terminal, layers: Vec::new(), drawn: 0, screen }
+        Self { terminal, layers: Vec::new(), screen: Screen::default() }
     }
 
     /// Prints the progress of a layer, if it is visible.
@@ -58,60 +56,37 @@ impl Printer {
     }
 
     fn draw(&mut self, all: bool, out: &mut dyn Write) -> Result {
-        let (columns, rows) = (self.screen)();
-        let room = rows.saturating_sub(1).max(1);
+        let (width, room) =
+            (self.screen.width(), (self.screen.size)().rows.saturating_sub(1).max(1));
         // Lines that have left the screen cannot be redrawn: of too many, only those in progress
         // are shown.
         let fits = self.layers.len() <= room;
         let shown = self.layers.iter().filter(|layer| all || fits || layer.total > 0);
         let lines: Vec<String> = shown
             .take(if all { usize::MAX } else { room })
-            .map(|layer| line(layer, columns.saturating_sub(1)))
+            .map(|layer| line(layer, width))
             .collect();
-        let mut text = String::new();
-        if self.drawn > 0 {
-            // Move the cursor up to the first line.
-            text.push_str(&format!("\u{1b}[{}A", self.drawn));
-        }
-        for line in &lines {
-            // Clear the previous content of the line.
-            text.push_str(&format!("\r\u{1b}[2K{line}\n"));
-        }
-        // Clear the lines of layers that are no longer shown.
-        text.push_str("\u{1b}[J");
-        self.drawn = lines.len();
-        out.write_all(text.as_bytes())?;
-        out.flush()?;
-        Ok(())
+        Ok(self.screen.draw(&lines, out)?)
     }
 }
 
-fn screen() -> Screen {
-    const USUAL: Screen = (80, 24);
-    let number = |number: u32| usize::try_from(number).unwrap_or(usize::MAX);
-    terminal::size().map_or(USUAL, |size| (number(size.columns), number(size.rows)))
-}
-
-/// Formats a layer with at most `width` characters, because wrapped lines cannot be redrawn.
+/// Formats a layer, with a bar if a line of this width has room for one.
 fn line(layer: &LayerProgress, width: usize) -> String {
     let mut text = format!("{}: {}", one_line(&layer.layer), one_line(&layer.state));
     if layer.total > 0 {
-        let bar = width.saturating_sub(AROUND_BAR).min(BAR);
-        if bar >= MIN_BAR {
-            let current = u128::from(layer.current.min(layer.total));
-            let done = current * bar as u128 / u128::from(layer.total);
-            // At most `bar`.
-            let arrow = "=".repeat(done as usize) + ">";
-            text.push_str(&format!(" [{arrow:<size$}]", size = bar + 1));
+        let room = width.saturating_sub(AROUND_BAR).min(BAR);
+        if room >= MIN_BAR {
+            text.push_str(&format!(" {}", bar(layer.current, layer.total, room + 1)));
         }
         text.push_str(&format!(" {:>8}/{}", human(layer.current), human(layer.total)));
     }
-    text.chars().take(width).collect()
+    text
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::output::progress::Size;
 
     fn layer(name: &str, state: &str, current: u64, total: u64) -> LayerProgress {
         LayerProgress { layer: name.into(), state: state.into(), current, total }
@@ -126,7 +101,7 @@ mod tests {
     #[test]
     fn terminal_lines_are_redrawn() {
         let mut printer = Printer::new(true);
-        printer.screen = || (120, 24);
+        printer.screen.size = || Size { columns: 120, rows: 24 };
         let first = updated(&mut printer, layer("aaaa", "Waiting\u{1b}[2J", 0, 0));
         assert_eq!(first, "\r\u{1b}[2Kaaaa: Waiting\\u{1b}[2J\n\u{1b}[J");
         let second = updated(&mut printer, layer("bbbb", "Downloading", 1_500_000, 3_000_000));
@@ -140,7 +115,7 @@ mod tests {
     #[test]
     fn only_the_last_layers_are_drawn_on_a_short_screen() {
         let mut printer = Printer::new(true);
-        printer.screen = || (40, 3);
+        printer.screen.size = || Size { columns: 40, rows: 3 };
         for name in ["a", "b"] {
             updated(&mut printer, layer(name, "Pull complete", 0, 0));
         }

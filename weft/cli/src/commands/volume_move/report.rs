@@ -6,8 +6,9 @@ use weft_docker_types::text::{escape::one_line, size::human};
 use weft_proto::v1::VolumeMove;
 
 use crate::{
-    commands::{Context, terminal},
+    commands::Context,
     error::Result,
+    output::progress::{Screen, bar},
 };
 
 const BAR: usize = 30;
@@ -43,8 +44,7 @@ pub(super) fn planned(found: &VolumeMove) -> String {
 pub(super) struct Report {
     /// The lines that must not be repeated.
     printed: BTreeSet<String>,
-    /// Whether the terminal's last line is a status.
-    has_status: bool,
+    screen: Screen,
 }
 
 impl Report {
@@ -75,19 +75,13 @@ impl Report {
             _ if !found.waiting.is_empty() => found.waiting.clone(),
             "copying" if progress.size == 0 => "preparing".to_owned(),
             "copying" if progress.copied >= progress.size => "copying the changes".to_owned(),
+            "copying" if context.terminal.err => {
+                let bar = bar(progress.copied, progress.size, BAR);
+                format!("{bar} {}/{size}", human(progress.copied))
+            }
             "copying" => {
-                let share = |whole: usize| {
-                    (u128::from(progress.copied) * whole as u128 / u128::from(progress.size))
-                        as usize
-                };
-                match context.terminal.err {
-                    true => format!(
-                        "[{:<BAR$}] {}/{size}",
-                        "=".repeat(share(BAR)) + ">",
-                        human(progress.copied)
-                    ),
-                    false => format!("{} % of {size}", share(10) * 10),
-                }
+                let tenths = u128::from(progress.copied) * 10 / u128::from(progress.size);
+                format!("{} % of {size}", tenths * 10)
             }
             "copied" | "stopping" if !tasks.is_empty() => format!("stopping {tasks}"),
             "copied" | "stopping" | "finishing" => "copying the last changes".to_owned(),
@@ -102,10 +96,7 @@ impl Report {
         self.clear(context)?;
         context.out.flush()?;
         if context.terminal.err {
-            // A line that wraps cannot be redrawn.
-            let width = terminal::size().map_or(80, |size| size.columns as usize).saturating_sub(1);
-            write!(context.err, "{line:.width$}")?;
-            self.has_status = true;
+            self.screen.draw(&[line], context.err)?;
         } else if self.printed.insert(line.clone()) {
             writeln!(context.err, "{line}")?;
         }
@@ -113,10 +104,7 @@ impl Report {
     }
 
     pub fn clear(&mut self, context: &mut Context<'_>) -> Result {
-        if std::mem::take(&mut self.has_status) {
-            write!(context.err, "\r\u{1b}[2K")?;
-        }
-        Ok(())
+        Ok(self.screen.draw(&[], context.err)?)
     }
 }
 
