@@ -10,7 +10,7 @@ pub mod mounted_disks;
 pub mod name_service;
 pub mod netns;
 pub(crate) mod ports;
-mod readings;
+pub(crate) mod readings;
 pub mod resolv_conf;
 pub mod resources;
 pub mod silent_mounts;

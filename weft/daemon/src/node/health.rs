@@ -93,7 +93,7 @@ impl Node {
                 users.push((task.id, mount, probed.entry(source).or_insert_with(inside).clone()));
             }
         }
-        let silent = silent_mounts::among(probed.into_values().collect());
+        let silent = silent_mounts::among(&probed.into_values().collect());
         users.retain(|(_, _, path)| silent.contains(path));
         users.into_iter().map(|(task, mount, _)| (task, mount.target().to_owned())).collect()
     }
