@@ -7,20 +7,21 @@
 mod caller;
 mod ending;
 mod expected;
+mod facts;
 mod forward;
 mod holdings;
 mod layer;
 mod managers;
 mod person;
+mod reason;
 mod relay;
 mod rules;
 mod unlisted;
 
 pub(crate) use caller::judge;
 pub use caller::{Caller, Credential, Denied, Holder, Origin};
-pub use layer::{
-    AuthorizationLayer, AuthorizationService, ClusterFacts, ClusterFactsSource, Identities,
-};
+pub use facts::{ClusterFacts, ClusterFactsSource};
+pub use layer::{AuthorizationLayer, AuthorizationService, Identities};
 pub use managers::KnownManagers;
 pub(crate) use person::ACTOR;
 pub use rules::{CallTarget, Callers, RULES, Rule, Shape, Users, rule_of};

@@ -14,30 +14,51 @@ use std::{
 use bytes::Bytes;
 use futures::{
     FutureExt as _,
-    future::{BoxFuture, Shared},
+    future::{BoxFuture, Shared, select},
 };
-use http::Response;
+use http::{Request, Response};
 use http_body::{Body as HttpBody, Frame};
 use tonic::{Status, body::Body};
 
 use super::{
-    Credential, Holder, Rule, admit,
+    CallTarget, Credential, Holder, Rule, Shape, admit,
     forward::{leader, trailers},
     holdings::Holdings,
 };
-use crate::shared::Core;
+use crate::{manager::Manager, shared::Core};
 
 const LEADER_CHECK: std::time::Duration = std::time::Duration::from_millis(500);
 
 /// Resolves to the reason when a stream must end.
 pub(super) type EndSignal = Shared<BoxFuture<'static, Status>>;
 
-/// Waits until `credential` no longer allows `rule`, or the manager shuts down.
-pub(super) fn end_signal(
-    core: Arc<Core>,
-    credential: Credential,
+/// Wraps the request if it is a stream that must end when the caller loses its permission.
+pub(super) fn with_end_signal(
     rule: &'static Rule,
-) -> EndSignal {
+    credential: &Credential,
+    manager: Option<&Manager>,
+    demotion: Option<EndSignal>,
+    request: Request<Body>,
+) -> (Request<Body>, Option<EndSignal>) {
+    // An administrator's access to the node's own containers does not depend on the state.
+    let of_cluster = matches!(credential, Credential::Certificate { .. });
+    let of_node = matches!(rule.place, CallTarget::Node | CallTarget::Named);
+    let by_state = manager
+        .filter(|_| rule.shape == Shape::Stream && (!of_node || of_cluster))
+        .map(|manager| end_signal(Arc::clone(&manager.core), credential.clone(), rule));
+    let end_signal = match (by_state, demotion.filter(|_| rule.shape == Shape::Stream)) {
+        (Some(one), Some(other)) => {
+            select(one, other).map(|first| first.factor_first().0).boxed().shared()
+        }
+        (Some(signal), None) | (None, Some(signal)) => signal,
+        (None, None) => return (request, None),
+    };
+    let of_request = end_signal.clone();
+    (request.map(|body| ending_request(body, of_request)), Some(end_signal))
+}
+
+/// Waits until `credential` no longer allows `rule`, or the manager shuts down.
+fn end_signal(core: Arc<Core>, credential: Credential, rule: &'static Rule) -> EndSignal {
     let watched = async move {
         let cluster = core.cluster.to_string();
         let mut changes = core.restrictions.subscribe();
@@ -76,7 +97,7 @@ fn stopped() -> Status {
 }
 
 /// Wraps a request body, which ends with an error once `end_signal` is ready.
-pub(super) fn ending_request(body: Body, end_signal: EndSignal) -> Body {
+fn ending_request(body: Body, end_signal: EndSignal) -> Body {
     Body::new(EndingBody { body, end_signal: Some(end_signal), make_end: Err })
 }
 
