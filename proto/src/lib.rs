@@ -24,6 +24,7 @@ pub use weft_os::{disk, file, task, text};
 pub mod allocator;
 pub mod convert;
 pub mod docker_owner;
+pub mod facts;
 pub mod msgpack;
 mod rpc;
 pub mod session;

@@ -14,6 +14,7 @@ const APART: &[(&str, &str)] = &[
     ("manager", "worker"),
     ("manager", "overlay"),
     ("manager", "clients/rust"),
+    ("manager", "base/docker-types"),
     ("worker", "manager/store"),
     ("worker", "clients/rust"),
     ("worker/runtime", "overlay"),

@@ -30,6 +30,7 @@ const PURE: &[&str] = &[
     "base/model/src/",
     "manager/controller/src/",
     "manager/health/src/",
+    "proto/src/facts/",
     "overlay/src/plan/",
     // The planner's rules for each kind. Observations only use the socket that they are given.
     "overlay/src/kernel/state/",

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use tonic::{Code, Status};
 use weft_client::Client;
 use weft_docker_types::json::task;
-use weft_proto::v1;
+use weft_proto::{facts::task::state_of, v1};
 
 /// Each list is ordered by name.
 #[derive(Debug, Default)]
@@ -74,7 +74,7 @@ pub fn or_none<T: Default>(answer: Result<tonic::Response<T>, Status>) -> Result
 }
 
 pub fn is_running(task: &v1::Task) -> bool {
-    task::state_of(task) == v1::TaskState::Running
+    state_of(task) == v1::TaskState::Running
 }
 
 pub fn service_name(service: &v1::Service) -> &str {

@@ -171,7 +171,7 @@ impl Sampler {
             id: node.id.clone(),
             name: node.hostname.clone(),
             role: if leads { "leader" } else { docker::node::role(spec.role()) },
-            state: docker::node::state(node.state()),
+            state: weft_proto::facts::node::state(node.state()),
             availability: docker::node::availability(spec.availability()),
             tasks: all.running(&node.id),
             traffic: self.0.of_node(&node.id),

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use weft_docker_types::{
-    json::{
+use weft_manager_health::condition::{has_failed, slot};
+use weft_proto::{
+    facts::{
         service::is_job,
         task::{is_wanted, state_of},
+        time::nanos,
     },
-    protobuf::nanos,
+    v1::{self, DesiredState, RestartCondition, TaskState},
 };
-use weft_manager_health::condition::{has_failed, slot};
-use weft_proto::v1::{self, DesiredState, RestartCondition, TaskState};
 
 /// Returns whether the task exited by itself, successfully or not.
 pub(super) fn has_ended(task: &v1::Task) -> bool {

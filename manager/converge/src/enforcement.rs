@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use tonic::Status;
-use weft_docker_types::json::node;
-use weft_proto::v1;
+use weft_proto::{facts::node, v1};
 
 use crate::source::{Findings, Source};
 

@@ -2,12 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use weft_docker_types::json::{
-    service::replicas,
-    task::{is_wanted, runs},
-};
 use weft_manager_health::condition::slot;
-use weft_proto::v1::{self, DesiredState};
+use weft_proto::{
+    facts::{
+        service::replicas,
+        task::{is_wanted, runs},
+    },
+    v1::{self, DesiredState},
+};
 
 /// The nodes of those slots, with their states.
 #[derive(Debug, Default)]

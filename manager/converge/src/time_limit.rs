@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
-use weft_docker_types::{
-    json::{
+use weft_proto::{
+    facts::{
         service::is_job,
         task::{delayed_stop, is_unready, state_of},
+        time::nanos,
     },
-    protobuf::{ProtoDuration, nanos},
+    v1::{self, TaskState},
+    well_known::Duration as ProtoDuration,
 };
-use weft_proto::v1::{self, TaskState};
 
 use super::ends::is_stopping;
 

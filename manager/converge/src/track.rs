@@ -5,14 +5,14 @@ use std::{
     time::Duration,
 };
 
-use weft_docker_types::json::{
-    service::{is_job, replicas},
-    task::{delayed_stop, is_unready, is_wanted, pull_progress, reason, runs, state, state_of},
-};
 use weft_manager_health::condition::{end_reason, has_failed, is_canary, slot, update_text};
 use weft_model::Time;
 use weft_proto::{
     convert::value,
+    facts::{
+        service::{is_job, replicas},
+        task::{delayed_stop, is_unready, is_wanted, pull_progress, reason, runs, state, state_of},
+    },
     v1::{self, TaskState, watch_response::Object},
     well_known::Timestamp,
 };

@@ -5,7 +5,6 @@ use std::{collections::BTreeMap, time::Duration};
 use futures::TryStreamExt as _;
 use tokio::time::{Instant, timeout_at};
 use tonic::{Code, Status};
-use weft_docker_types::text::escape::what;
 use weft_model::stack;
 use weft_proto::v1::{self, watch_response::Object};
 
@@ -85,7 +84,7 @@ impl Followed {
     pub fn failure(&self) -> Option<v1::DeploymentFailure> {
         let Verdict::Failed { why, hint } = self.view.verdict.clone() else { return None };
         Some(v1::DeploymentFailure {
-            subject: what("service", self.tracker.target().name()),
+            subject: format!("service {}", self.tracker.target().name()),
             reason: why,
             hint,
         })

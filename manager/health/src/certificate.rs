@@ -1,8 +1,7 @@
 //! The certificates of routes.
 
 use jiff::{SignedDuration, Timestamp};
-use weft_docker_types::text::time;
-use weft_proto::v1;
+use weft_proto::{facts::time, v1};
 
 use crate::{Problem, Severity, Subject};
 
@@ -67,7 +66,7 @@ pub fn certificate_text(certificate: Option<&v1::RouteCertificate>, now: Timesta
 
 #[cfg(test)]
 mod tests {
-    use weft_docker_types::protobuf::ProtoTimestamp;
+    use weft_proto::well_known::Timestamp as ProtoTimestamp;
 
     use super::*;
 

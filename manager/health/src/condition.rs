@@ -3,17 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::{SignedDuration, Timestamp};
-use weft_docker_types::{
-    json::{
-        SHORT_ID,
+use weft_model::{id::SHORT, object::TaskStatus};
+use weft_proto::{
+    facts::{
         service::is_job,
         task::{is_wanted, reason, runs, state, state_of},
+        time::timestamp,
     },
-    protobuf::ProtoTimestamp,
-    text::time::timestamp,
+    v1::{self, DesiredState, TaskState},
+    well_known::Timestamp as ProtoTimestamp,
 };
-use weft_model::object::TaskStatus;
-use weft_proto::v1::{self, DesiredState, TaskState};
 
 /// Number of failures in a row from which a running task has to prove itself.
 const REPEATED: u32 = 2;
@@ -151,7 +150,7 @@ impl Failure<'_> {
         match self.task.started_at.is_some()
             || self.task.status.as_ref().is_some_and(|it| it.exit_code.is_some())
         {
-            true => format!("weft logs {:.SHORT_ID$}", self.task.id),
+            true => format!("weft logs {:.SHORT$}", self.task.id),
             false => ps.to_owned(),
         }
     }

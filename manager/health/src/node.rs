@@ -1,12 +1,11 @@
 //! Judges a node by its state and its own report.
 
-use weft_docker_types::json::node::state;
 use weft_model::{
     Node, Time,
     object::NodeHealth,
     spec::{Availability, Role},
 };
-use weft_proto::convert;
+use weft_proto::{convert, facts::node::state};
 
 use crate::{Problem, Severity, Subject, problem::span};
 

@@ -3,9 +3,11 @@
 use std::{fmt, time::Duration};
 
 use jiff::Timestamp;
-use weft_docker_types::text::time;
 use weft_model::Time;
-use weft_proto::v1::{self, Severity};
+use weft_proto::{
+    facts::time,
+    v1::{self, Severity},
+};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subject {

@@ -3,15 +3,16 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use jiff::{SignedDuration, Timestamp};
-use weft_docker_types::json::{
-    SHORT_ID,
-    schedule::{Runs, is_between_runs},
-    service::is_job,
-    task::{delayed_stop, is_unready, is_wanted, reason, state, state_of},
+use weft_model::{
+    id::SHORT,
+    object::{SkipReason, TaskStatus},
 };
-use weft_model::object::{SkipReason, TaskStatus};
 use weft_proto::{
     convert::unused_log,
+    facts::{
+        service::{is_between_runs, is_job, local_time},
+        task::{delayed_stop, is_unready, is_wanted, reason, state, state_of},
+    },
     v1::{self, JobRunState, TaskState},
 };
 
@@ -179,7 +180,7 @@ impl Case<'_> {
         // A job often has the image of a server, with its check.
         let task = self.wanted().find(|task| is_unready(task) && !is_job(self.spec))?;
         let text = format!("{} is {}", task.name, reason(task));
-        let hint = format!("weft logs {:.SHORT_ID$}", task.id);
+        let hint = format!("weft logs {:.SHORT$}", task.id);
         Some(Problem {
             may_recur: task.started_at.is_some(),
             ..self.task_problem("readiness", &text, hint)
@@ -225,8 +226,9 @@ impl Case<'_> {
     }
 
     fn skipped_run(&self) -> Option<Problem> {
-        let text = format!("skipped the run of {}", Runs::local(self.service)?.skipped_text()?);
         let runs = self.scheduled_runs()?;
+        let skipped = local_time(self.spec, runs.skipped_at.as_ref()?);
+        let text = format!("skipped the run of {skipped}: {}", runs.skip_reason);
         let name = &self.spec.name;
         Some(if runs.skip_reason == SkipReason::Late.text() {
             self.problem("schedule", Severity::Warning, &text, format!("weft service run {name}"))

@@ -36,7 +36,7 @@ pub mod volume;
 
 use std::collections::BTreeMap;
 
-pub const SHORT_ID: usize = 12;
+pub use weft_model::id::SHORT as SHORT_ID;
 
 /// Whether lists truncate IDs and texts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

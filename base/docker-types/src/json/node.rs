@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use weft_model::spec::LogDriver;
-use weft_proto::v1;
+use weft_proto::{facts::node::state, v1};
 
 use super::{
     Trunc,
@@ -216,17 +216,6 @@ pub const COLUMNS: Columns = Columns {
     more: &[("ID", "ID"), ("Self", "SELF"), ("TLSStatus", "TLS STATUS")],
     id: "ID",
 };
-
-/// Returns the state in Docker's terms.
-pub fn state(state: v1::NodeState) -> &'static str {
-    match state {
-        v1::NodeState::Unspecified | v1::NodeState::Unknown => "unknown",
-        v1::NodeState::Ready => "ready",
-        // Missed heartbeats, but not down yet.
-        v1::NodeState::Silent => "disconnected",
-        v1::NodeState::Down => "down",
-    }
-}
 
 /// Returns the availability in Docker's terms.
 pub fn availability(availability: v1::Availability) -> &'static str {

@@ -4,6 +4,7 @@ use std::fmt::Display;
 
 use weft_proto::{
     convert::{service::parallelism, unused_log},
+    facts::service::replicas,
     v1,
 };
 
@@ -14,7 +15,7 @@ use super::{
     port,
     rollout::{failure_action, order},
     schedule::Runs,
-    service::{mode, replicas},
+    service::mode,
     service_spec::endpoint_mode,
     task_spec::condition,
     tunnel,

@@ -1,7 +1,7 @@
 //! The schedule and the runs of a job, which Docker does not have.
 
 use weft_proto::{
-    convert::{schedule::spec_of, value},
+    facts::service::local_time,
     v1::{self, JobRunState},
 };
 
@@ -35,9 +35,8 @@ impl Runs {
 
     /// Returns the runs with times for people, in the zone of the schedule.
     pub fn local(job: &v1::Service) -> Option<Self> {
-        let runs = job.runs.as_ref()?;
-        let schedule = spec_of(&job.spec.as_ref()?.schedule.clone().unwrap_or_default());
-        Some(Self::with(runs, |time| schedule.local(value::time(time))))
+        let spec = job.spec.as_ref()?;
+        Some(Self::with(job.runs.as_ref()?, |time| local_time(spec, time)))
     }
 
     /// Returns the start and the state of the last run.
@@ -70,9 +69,4 @@ impl Runs {
             skip_reason: runs.skip_reason.clone(),
         }
     }
-}
-
-/// Returns whether the service is a job that needs no tasks until its next run.
-pub fn is_between_runs(service: &v1::Service) -> bool {
-    service.runs.as_ref().is_some_and(|runs| runs.last_state() != JobRunState::Active)
 }

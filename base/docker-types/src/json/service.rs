@@ -1,12 +1,15 @@
 //! Services.
 
-use weft_proto::v1::{self, service_mode::Mode};
+use weft_proto::{
+    facts::service::{is_between_runs, is_job, replicas},
+    v1::{self, service_mode::Mode},
+};
 
 use super::{
     Trunc, label_text,
     meta::{Meta, Version, View},
     port::{self, PortConfig},
-    schedule::{Runs, is_between_runs},
+    schedule::Runs,
     service_spec::{EndpointSpec, ServiceSpec},
 };
 use crate::{
@@ -169,24 +172,6 @@ pub fn mode(spec: &v1::ServiceSpec) -> &'static str {
         Some(Mode::GlobalJob(_)) => "global job",
         Some(Mode::Replicated(_)) | None => "replicated",
     }
-}
-
-/// Returns the requested number of replicas; `None` for a global service.
-pub fn replicas(spec: &v1::ServiceSpec) -> Option<u32> {
-    match spec.mode.as_ref().and_then(|mode| mode.mode.as_ref()) {
-        Some(Mode::Global(_) | Mode::GlobalJob(_)) => None,
-        Some(Mode::ReplicatedJob(job)) => Some(job.total_completions),
-        Some(Mode::Replicated(replicated)) => Some(replicated.replicas),
-        None => Some(1),
-    }
-}
-
-/// Returns whether the tasks are meant to end.
-pub fn is_job(spec: &v1::ServiceSpec) -> bool {
-    matches!(
-        spec.mode.and_then(|mode| mode.mode),
-        Some(Mode::ReplicatedJob(_) | Mode::GlobalJob(_))
-    )
 }
 
 /// Returns the limit for the running tasks of a job, if it has one.

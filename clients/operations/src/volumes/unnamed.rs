@@ -10,9 +10,12 @@ use std::{
 use futures::{StreamExt as _, stream};
 use tokio::time::timeout;
 use weft_client::Client;
-use weft_docker_types::json::{container::show::is_anonymous, task::state_of};
+use weft_docker_types::json::container::show::is_anonymous;
 use weft_model::spec::{ROOTFS, unnamed_volume_warning};
-use weft_proto::v1::{self, TaskState};
+use weft_proto::{
+    facts::task::state_of,
+    v1::{self, TaskState},
+};
 
 /// Time for a node or a registry. A warning must not hold up a repair for long.
 const PATIENCE: Duration = Duration::from_secs(3);

@@ -1,6 +1,6 @@
 //! The results of the search field.
 
-use weft_docker_types::json::task;
+use weft_proto::facts::task;
 
 use super::{draft::Draft, networks, nodes, routes, services, stacks, tasks, volumes};
 

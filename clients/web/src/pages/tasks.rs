@@ -2,13 +2,16 @@
 
 use std::cmp::Reverse;
 
-use weft_docker_types::json::{port, task};
+use weft_docker_types::json::{port, task::desired};
 use weft_operations::{
     condition::{end_reason, has_failed, since},
     objects::is_running,
     usage::Query,
 };
-use weft_proto::v1::{Task, TaskState};
+use weft_proto::{
+    facts::task,
+    v1::{Task, TaskState},
+};
 
 use super::draft::{Draft, ago, by_id, by_name, find};
 use crate::{
@@ -46,7 +49,7 @@ pub(super) async fn page(page: &mut Draft<'_>, name: &str) -> Option<()> {
     let mut facts = vec![
         ("State", state(it)),
         ("Since", changed(cluster, it)),
-        ("Desired state", text(task::desired(it.desired_state()))),
+        ("Desired state", text(desired(it.desired_state()))),
         ("Reason", text(task::reason(it)).bad_if(true)),
         ("Hint", text(it.stuck.as_ref().map_or("", |stuck| &stuck.hint))),
         ("Exit code", exit_code.map(text).unwrap_or_default()),

@@ -10,11 +10,8 @@ use std::{
 use futures::StreamExt as _;
 use tokio_stream::StreamMap;
 use weft_client::{Client, once, pages};
-use weft_docker_types::{
-    json::task::runs,
-    text::escape::{one_line, what},
-};
-use weft_proto::v1;
+use weft_docker_types::text::escape::{one_line, what};
+use weft_proto::{facts::task::runs, v1};
 
 use super::{Context, containers, input::Signals, stand_in};
 use crate::{

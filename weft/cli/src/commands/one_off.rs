@@ -4,12 +4,12 @@ use std::time::{Duration, Instant};
 
 use tokio::time::{sleep, timeout};
 use weft_client::{Client, call, pages, request_id};
-use weft_docker_types::{
-    json::task::{pull_progress, state_of},
-    text::escape::what,
-};
+use weft_docker_types::text::escape::what;
 use weft_operations::condition::end_reason;
-use weft_proto::v1::{self, TaskState};
+use weft_proto::{
+    facts::task::{pull_progress, state_of},
+    v1::{self, TaskState},
+};
 
 use super::{
     Context,

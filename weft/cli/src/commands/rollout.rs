@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use weft_docker_types::{json::service::is_job, protobuf::duration};
-use weft_proto::v1;
+use weft_docker_types::protobuf::duration;
+use weft_proto::{facts::service::is_job, v1};
 
 use crate::{
     args::rollout::{FailureArg, OrderArg, RolloutFlags},

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use tonic::Code;
 use weft_client::{Client, Error};
-use weft_docker_types::{
-    json::{self as docker, task::runs},
-    text::escape::what,
+use weft_docker_types::{json as docker, text::escape::what};
+use weft_proto::{
+    convert::status::hinted,
+    facts::task::{runs, state_of},
+    v1,
 };
-use weft_proto::{convert::status::hinted, v1};
 
 /// Timeout for the managers; without them, the name is taken for that of a container.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -57,7 +58,7 @@ pub(super) async fn task(client: &Client, service: &str) -> Option<v1::Task> {
         task.service_name.eq_ignore_ascii_case(service) || task.service_id == service
     });
     docker::task::sort(&mut tasks);
-    let has_started = |task: &v1::Task| docker::task::state_of(task) >= v1::TaskState::Starting;
+    let has_started = |task: &v1::Task| state_of(task) >= v1::TaskState::Starting;
     tasks.into_iter().min_by_key(|task| (!runs(task), !task.node_down, !has_started(task)))
 }
 

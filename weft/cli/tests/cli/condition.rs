@@ -1,8 +1,7 @@
 //! The condition of a service, as `top`, `doctor` and `service ls` show it.
 
 use jiff::Timestamp;
-use weft_docker_types::json::task::runs;
-use weft_proto::v1::*;
+use weft_proto::{facts::task::runs, v1::*};
 
 use crate::{
     converge::{ended, service, task},

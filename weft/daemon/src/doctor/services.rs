@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::join_all;
 use tonic::Code;
-use weft_docker_types::json::task::runs;
 use weft_model::Task;
-use weft_proto::v1::{self, task_service_client::TaskServiceClient};
+use weft_proto::{
+    facts::task::runs,
+    v1::{self, task_service_client::TaskServiceClient},
+};
 use weft_worker::diagnostics::doctor::{facts::AilingService, gather};
 
 use super::CALL;

@@ -1,14 +1,20 @@
 //! A task as Docker's `Task`.
 
-use weft_proto::v1;
+use weft_proto::{
+    facts::{
+        service::is_job,
+        task::{reason, state, state_of},
+    },
+    v1,
+};
 
-use super::{desired, reason, state, state_of, swarm_task_id};
+use super::{desired, swarm_task_id};
 use crate::{
     json::{
         container_spec::ContainerSpec,
         meta::{Meta, Version, View},
         port::PortConfig,
-        service::{Stuck, is_job},
+        service::Stuck,
         task_spec::TaskSpec,
     },
     object::Labels,

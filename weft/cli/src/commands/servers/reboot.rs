@@ -149,7 +149,7 @@ fn usual_availability(node: &v1::Node) -> Availability {
 
 /// Jobs come and go by themselves.
 fn trouble(all: &Objects, service: &v1::Service) -> Option<Error> {
-    let spec = service.spec.as_ref().filter(|it| !weft_docker_types::json::service::is_job(it))?;
+    let spec = service.spec.as_ref().filter(|it| !weft_proto::facts::service::is_job(it))?;
     // Waiting would not end the other causes.
     let is_about_tasks =
         |cause: &str| !["crashes", "limits", "recurring-readiness", "spread"].contains(&cause);

@@ -19,7 +19,8 @@ mod selection;
 mod up;
 
 use weft_client::Client;
-use weft_docker_types::json::task::{Resolve, is_wanted};
+use weft_docker_types::json::task::Resolve;
+use weft_proto::facts::task::is_wanted;
 
 use self::{
     project::Source,

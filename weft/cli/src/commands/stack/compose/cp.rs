@@ -1,8 +1,11 @@
 //! `weft compose cp`.
 
 use weft_client::Client;
-use weft_docker_types::json::task::{is_wanted, sort, state_of};
-use weft_proto::v1;
+use weft_docker_types::json::task::sort;
+use weft_proto::{
+    facts::task::{is_wanted, state_of},
+    v1,
+};
 
 use super::{deployed, project::Source};
 use crate::{

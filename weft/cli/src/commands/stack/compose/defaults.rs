@@ -6,12 +6,14 @@ use std::{
 };
 
 use weft_client::{Client, call};
-use weft_docker_types::json::service::{is_job, replicas};
 use weft_model::{
     spec::{ROOTFS, SHARED_LABEL},
     stack::{self, ON_EVERY_HOST, UNNAMED},
 };
-use weft_proto::v1;
+use weft_proto::{
+    facts::service::{is_job, replicas},
+    v1,
+};
 
 use super::{
     mounts::{mounts_of, volume},

@@ -8,12 +8,9 @@ mod pack;
 use std::{collections::BTreeSet, io::IsTerminal as _};
 
 use weft_client::{Client, call, request_id};
-use weft_docker_types::{
-    json::service::replicas,
-    text::{escape::one_line, size},
-};
+use weft_docker_types::text::{escape::one_line, size};
 use weft_model::stack;
-use weft_proto::v1;
+use weft_proto::{facts::service::replicas, v1};
 
 use super::{
     defaults::SLOT,

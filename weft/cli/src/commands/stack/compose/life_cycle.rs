@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use weft_client::{Client, call, request_id};
-use weft_docker_types::json::{service::is_job, task::state_of};
-use weft_proto::v1;
+use weft_proto::{
+    facts::{service::is_job, task::state_of},
+    v1,
+};
 
 use super::{mounts, project::Source, selection::selected};
 use crate::{

@@ -3,8 +3,10 @@
 use std::{io::IsTerminal as _, path::Path};
 
 use weft_client::{Client, call};
-use weft_docker_types::json::{service::replicas, task::runs};
-use weft_proto::v1;
+use weft_proto::{
+    facts::{service::replicas, task::runs},
+    v1,
+};
 
 use super::{life_cycle, project::Source, selection::deployed, up};
 use crate::{

@@ -3,9 +3,9 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use weft_client::{Client, call};
-use weft_docker_types::{json::service::replicas, text::escape::one_line};
+use weft_docker_types::text::escape::one_line;
 use weft_model::stack;
-use weft_proto::v1;
+use weft_proto::{facts::service::replicas, v1};
 
 use super::{
     defaults, fill, images,

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use weft_docker_types::json::service::replicas;
 use weft_model::stack;
-use weft_proto::v1;
+use weft_proto::{facts::service::replicas, v1};
 
 use super::Selection;
 

@@ -4,9 +4,12 @@ use std::{collections::BTreeSet, time::Duration};
 
 use tokio::sync::oneshot;
 use weft_client::Client;
-use weft_docker_types::{json::task::state_of, text::escape::one_line};
+use weft_docker_types::text::escape::one_line;
 use weft_operations::condition::end_reason;
-use weft_proto::v1::{self, TaskState};
+use weft_proto::{
+    facts::task::state_of,
+    v1::{self, TaskState},
+};
 
 use super::{WHAT, exits};
 use crate::{
