@@ -53,6 +53,8 @@ pub enum Error {
     Truncated,
     #[error("invalid tar header: {0}")]
     Header(&'static str),
+    #[error("invalid tar header: {0}")]
+    Pax(weft_pax::Error),
     #[error("the archive has more than {0} entries")]
     TooManyEntries(u64),
     #[error("the archive is larger than the limit of {} GB unpacked", .0 >> 30)]
@@ -68,6 +70,12 @@ pub enum Error {
     Unpack { path: String, source: io::Error },
     #[error("cannot write the layer's recipe: {0}")]
     Recipe(#[source] io::Error),
+}
+
+impl From<weft_pax::Error> for Error {
+    fn from(error: weft_pax::Error) -> Error {
+        Error::Pax(error)
+    }
 }
 
 impl Error {

@@ -44,6 +44,12 @@ pub enum Error {
     Version(u32),
 }
 
+impl From<weft_pax::Error> for Error {
+    fn from(error: weft_pax::Error) -> Self {
+        invalid(error)
+    }
+}
+
 const MB: u64 = 1_000_000;
 
 pub(crate) type Result<T> = std::result::Result<T, Error>;

@@ -1,8 +1,8 @@
 //! Header blocks in the formats of POSIX (ustar) and GNU tar.
 
-use super::Error;
+pub(crate) use weft_pax::BLOCK;
 
-pub(crate) const BLOCK: usize = 512;
+use super::Error;
 
 /// A header with a valid checksum.
 pub(super) struct Header<'a>(&'a [u8; BLOCK]);
@@ -117,29 +117,16 @@ pub(super) fn until_nul(bytes: &[u8]) -> &[u8] {
 
 /// Returns the header of a regular file whose path has at most 100 bytes.
 pub fn write_header(path: &str, size: u64) -> [u8; BLOCK] {
-    let mut block = [0; BLOCK];
-    let mut put = |at: usize, text: &[u8]| block[at..at + text.len()].copy_from_slice(text);
-    put(0, &path.as_bytes()[..path.len().min(100)]);
-    put(100, b"0000644\0");
-    put(108, b"0000000\0");
-    put(116, b"0000000\0");
-    if size < 1 << 33 {
-        put(124, format!("{size:011o}\0").as_bytes());
-    } else {
-        put(124, &[0x80, 0, 0, 0]);
-        put(128, &size.to_be_bytes());
-    }
-    put(136, b"00000000000\0");
-    put(156, b"0");
-    put(257, b"ustar\x0000");
-    set_checksum(&mut block);
-    block
-}
-
-pub(super) fn set_checksum(block: &mut [u8]) {
-    block[148..156].fill(b' ');
-    let sum: u32 = block.iter().map(|byte| u32::from(*byte)).sum();
-    block[148..156].copy_from_slice(format!("{sum:06o}\0 ").as_bytes());
+    let mut header = tar::Header::new_ustar();
+    let length = path.len().min(100);
+    header.as_old_mut().name[..length].copy_from_slice(&path.as_bytes()[..length]);
+    header.set_entry_type(tar::EntryType::Regular);
+    header.set_mode(0o644);
+    header.set_uid(0);
+    header.set_gid(0);
+    header.set_size(size);
+    header.set_cksum();
+    *header.as_bytes()
 }
 
 /// Maximum length of an extended header in bytes. Paths and extended attributes take some

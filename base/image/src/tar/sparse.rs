@@ -1,14 +1,11 @@
 //! Sparse files: the pieces of content that an archive has of them.
 
-use super::header::{BLOCK, Header, unsigned};
-use super::pax::{Pax, parse};
-use super::{Error, header::MAX_EXTENSION};
+use weft_pax::number;
+use weft_pax::sparse::{Piece, pieces, read_map};
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Piece {
-    pub offset: u64,
-    pub size: u64,
-}
+use super::header::{BLOCK, Header, unsigned};
+use super::pax::Pax;
+use super::{Error, header::MAX_EXTENSION};
 
 /// Pieces of a sparse file and its total length.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,7 +17,7 @@ pub(crate) struct Sparse {
 /// The next block of the archive, or `None` at its end.
 type NextBlock = Result<Option<[u8; BLOCK]>, Error>;
 
-const BAD: Error = Error::Header("bad map of a sparse file");
+const BAD: Error = Error::Pax(weft_pax::Error::Map);
 
 impl Sparse {
     /// Reads GNU's old format, with the map in the header and in blocks after it.
@@ -44,7 +41,7 @@ impl Sparse {
             add(&block[..504])?;
             more = block[504] != 0;
         }
-        Ok(Sparse { pieces: pair(&numbers)?, length })
+        Ok(Sparse { pieces: pieces(&numbers)?, length })
     }
 
     /// Reads the PAX formats 0.0, 0.1 and 1.0. Subtracts the length of a map at the start of the
@@ -52,19 +49,26 @@ impl Sparse {
     pub(super) fn pax(
         pax: &Pax,
         size: &mut u64,
-        blocks: impl FnMut() -> NextBlock,
+        mut blocks: impl FnMut() -> NextBlock,
     ) -> Result<Option<Sparse>, Error> {
         let length: Option<u64> = match pax.number("GNU.sparse.realsize")? {
             None => pax.number("GNU.sparse.size")?,
             length => length,
         };
         let Some(length) = length else { return Ok(None) };
-        let numbers: Option<Vec<u64>> = match pax.get("GNU.sparse.map") {
-            Some(b"") => Some(Vec::new()),
-            Some(map) => map.split(|byte| *byte == b',').map(parse).collect(),
-            None => Some(read_leading_map(size, blocks)?),
+        let pieces = match pax.get("GNU.sparse.map") {
+            Some(b"") => Vec::new(),
+            Some(map) => {
+                let numbers: Option<Vec<u64>> =
+                    map.split(|byte| *byte == b',').map(number).collect();
+                pieces(&numbers.ok_or(BAD)?)?
+            }
+            None => read_map(MAX_EXTENSION / 2, || {
+                *size = size.checked_sub(BLOCK as u64).ok_or(BAD)?;
+                blocks()?.ok_or(Error::Truncated)
+            })?,
         };
-        Ok(Some(Sparse { pieces: pair(&numbers.ok_or(BAD)?)?, length }))
+        Ok(Some(Sparse { pieces, length }))
     }
 
     /// Checks that the pieces are in order, inside the file, and as long as the content.
@@ -76,36 +80,4 @@ impl Sparse {
         let sum = || self.pieces.iter().map(|piece| piece.size).sum::<u64>();
         if end.is_some_and(|end| end <= self.length) && sum() == size { Ok(()) } else { Err(BAD) }
     }
-}
-
-/// Reads the map of format 1.0 at the start of the content: one number per line, padded to whole
-/// blocks.
-fn read_leading_map(
-    size: &mut u64,
-    mut blocks: impl FnMut() -> NextBlock,
-) -> Result<Vec<u64>, Error> {
-    let (mut numbers, mut line): (Vec<u64>, Vec<u8>) = Default::default();
-    loop {
-        *size = size.checked_sub(BLOCK as u64).ok_or(BAD)?;
-        for byte in blocks()?.ok_or(Error::Truncated)? {
-            if byte != b'\n' {
-                line.push(byte);
-                continue;
-            }
-            numbers.push(parse(&line).ok_or(BAD)?);
-            line.clear();
-            // The first number is the count of pairs that follow.
-            if numbers.len() as u64 == numbers[0].saturating_mul(2).saturating_add(1) {
-                return Ok(numbers.split_off(1));
-            }
-        }
-        if numbers.len() > MAX_EXTENSION || line.len() > BLOCK {
-            return Err(BAD);
-        }
-    }
-}
-
-fn pair(numbers: &[u64]) -> Result<Vec<Piece>, Error> {
-    let (pairs, []) = numbers.as_chunks() else { return Err(BAD) };
-    Ok(pairs.iter().map(|&[offset, size]| Piece { offset, size }).collect())
 }

@@ -1,6 +1,8 @@
 //! Archives for tests.
 
-use super::header::{BLOCK, set_checksum, write_header};
+use weft_pax::record::Record;
+
+use super::header::{BLOCK, write_header};
 
 pub(crate) struct Entry<'a> {
     pub path: &'a [u8],
@@ -68,11 +70,11 @@ fn add(bytes: &mut Vec<u8>, entry: &Entry<'_>, data: &[u8]) {
 }
 
 pub(super) fn record(key: &str, value: &[u8]) -> Vec<u8> {
-    let rest = [b" ", key.as_bytes(), b"=", value, b"\n"].concat();
-    // The length counts its own digits.
-    let mut length = rest.len();
-    while length != rest.len() + length.to_string().len() {
-        length = rest.len() + length.to_string().len();
-    }
-    [length.to_string().as_bytes(), &rest].concat()
+    Record { key: key.as_bytes(), value }.encode()
+}
+
+pub(super) fn set_checksum(block: &mut [u8]) {
+    let mut header = tar::Header::from_byte_slice(block).clone();
+    header.set_cksum();
+    block.copy_from_slice(header.as_bytes());
 }

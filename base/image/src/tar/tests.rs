@@ -424,7 +424,7 @@ fn arbitrary_headers_cause_no_panic() {
         for _ in 0..=random(3) {
             bytes[at + random(512)] = random(256) as u8;
         }
-        super::header::set_checksum(&mut bytes[at..at + 512]);
+        super::testing::set_checksum(&mut bytes[at..at + 512]);
         drop(Layer::try_new(&bytes));
     }
 }

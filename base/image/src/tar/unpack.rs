@@ -12,6 +12,7 @@ use nix::errno::Errno;
 use nix::fcntl::{AtFlags, OFlag, openat, readlinkat};
 use nix::sys::stat::{Mode, SFlag, fstatat, makedev, mkdirat, mknodat};
 use nix::unistd::{linkat, symlinkat};
+use weft_pax::sparse::Piece;
 
 use super::attributes::{
     IMPLIED_MODE, set_attributes, set_directory_attributes, set_special_attributes,
@@ -20,7 +21,6 @@ use super::dir::{clean, is_within, join, open_in, open_plain, split};
 use super::overlay::{Whiteouts, make_opaque};
 use super::recipe::{Content, Writer, kept};
 use super::room::Room;
-use super::sparse::Piece;
 use super::{Error, Kind, Limits, Member, Reader};
 
 /// Maximum number of symbolic links to follow, as in the kernel.

@@ -1,16 +1,13 @@
-//! The header of an entry, with its pax records. The `tar` crate only handles the fixed fields:
-//! its reader cuts records at line feeds, which names and ACLs may contain.
-
-use std::str::FromStr;
+//! The header of an entry, with its pax records.
 
 use tar::EntryType;
+use weft_pax::record::{ATTRIBUTE, Record};
+use weft_pax::{number, padding, time};
 
 use crate::attributes::{Attributes, Time};
 use crate::error::{Result, invalid};
 
-pub(super) const RECORD: usize = 512;
-const ATTRIBUTE: &[u8] = b"SCHILY.xattr.";
-const SECOND: i128 = 1_000_000_000;
+pub(super) const RECORD: usize = weft_pax::BLOCK;
 
 pub(super) struct Header {
     pub kind: EntryType,
@@ -23,10 +20,6 @@ pub(super) struct Header {
     pub attributes: Attributes,
 }
 
-pub(super) fn padding(length: u64) -> &'static [u8] {
-    &[0; RECORD][..(length.wrapping_neg() % RECORD as u64) as usize]
-}
-
 impl Header {
     pub(super) fn new(kind: EntryType, path: Vec<u8>, attributes: Attributes) -> Self {
         Self { kind, path, link: Vec::new(), stored: 0, sparse: None, attributes }
@@ -35,7 +28,7 @@ impl Header {
     pub(super) fn encode(&self) -> Vec<u8> {
         let Attributes { user, group, mode, modified, extended } = &self.attributes;
         let (mut fixed, mut records) = (tar::Header::new_ustar(), Vec::new());
-        let mut add = |key: &[u8], value: &[u8]| add_record(&mut records, key, value);
+        let mut add = |key: &[u8], value: &[u8]| records.extend(Record { key, value }.encode());
         if let Some(size) = self.sparse {
             add(b"GNU.sparse.major", b"1");
             add(b"GNU.sparse.minor", b"0");
@@ -50,7 +43,8 @@ impl Header {
             add(b"linkpath", &self.link);
         }
         if modified.0 < 0 || modified.1 != 0 {
-            add(b"mtime", time_text(*modified).as_bytes());
+            let time = time::Time { seconds: modified.0, nanos: modified.1 };
+            add(b"mtime", time.to_string().as_bytes());
         }
         for (name, value) in extended {
             add(&[ATTRIBUTE, &escape(name)].concat(), value);
@@ -74,11 +68,11 @@ impl Header {
         [&seal(fixed, EntryType::XHeader, length), &records[..], padding(length), &entry].concat()
     }
 
-    pub(super) fn decode(block: &[u8; RECORD], mut records: &[u8]) -> Result<Self> {
+    pub(super) fn decode(block: &[u8; RECORD], records: &[u8]) -> Result<Self> {
         let damaged = || invalid("a header cannot be read");
         let mut header = Self::fixed(tar::Header::from_byte_slice(block)).ok_or_else(damaged)?;
-        while !records.is_empty() {
-            records = header.take_record(records).ok_or_else(damaged)?;
+        for record in Record::parse_all(records)? {
+            header.apply(record).ok_or_else(damaged)?;
         }
         Ok(header)
     }
@@ -103,14 +97,14 @@ impl Header {
         })
     }
 
-    /// Applies the first record, and returns the others.
-    fn take_record<'a>(&mut self, records: &'a [u8]) -> Option<&'a [u8]> {
-        let (record, rest) = records.split_at_checked(number(cut(records, b' ')?.0)?)?;
-        let (key, value) = cut(cut(record, b' ')?.1.strip_suffix(b"\n")?, b'=')?;
+    fn apply(&mut self, Record { key, value }: Record<'_>) -> Option<()> {
         match key {
             b"path" | b"GNU.sparse.name" => self.path = value.to_vec(),
             b"linkpath" => self.link = value.to_vec(),
-            b"mtime" => self.attributes.modified = time(value)?,
+            b"mtime" => {
+                let time::Time { seconds, nanos } = time::Time::parse(value)?;
+                self.attributes.modified = Time(seconds, nanos);
+            }
             b"GNU.sparse.realsize" => self.sparse = Some(number(value)?),
             b"GNU.sparse.major" | b"GNU.sparse.minor" => {}
             _ => {
@@ -118,7 +112,7 @@ impl Header {
                 self.attributes.extended.push((name.into(), value.to_vec().into()));
             }
         }
-        Some(rest)
+        Some(())
     }
 }
 
@@ -128,33 +122,6 @@ fn fill(field: &mut [u8; 100], text: &[u8]) -> bool {
     *field = [0; 100];
     field[..length].copy_from_slice(&text[..length]);
     length == text.len()
-}
-
-fn add_record(records: &mut Vec<u8>, key: &[u8], value: &[u8]) {
-    // The length includes its own digits.
-    let digits = |number: usize| number.ilog10() as usize + 1;
-    let rest = key.len() + value.len() + 3;
-    let length = rest + digits(rest + digits(rest));
-    records.extend([length.to_string().as_bytes(), b" ", key, b"=", value, b"\n"].concat());
-}
-
-fn cut(text: &[u8], separator: u8) -> Option<(&[u8], &[u8])> {
-    text.iter().position(|byte| *byte == separator).map(|at| (&text[..at], &text[at + 1..]))
-}
-
-pub(super) fn number<T: FromStr>(text: &[u8]) -> Option<T> {
-    std::str::from_utf8(text).ok()?.parse().ok()
-}
-
-fn time_text(Time(seconds, nanos): Time) -> String {
-    let all = (i128::from(seconds) * SECOND + i128::from(nanos)).abs();
-    format!("{}{}.{:09}", if seconds < 0 { "-" } else { "" }, all / SECOND, all % SECOND)
-}
-
-fn time(text: &[u8]) -> Option<Time> {
-    let (seconds, nanos) = cut(text, b'.').filter(|(_, nanos)| nanos.len() == 9)?;
-    let all: i128 = number(&[seconds, nanos].concat())?;
-    Some(Time(all.div_euclid(SECOND).try_into().ok()?, all.rem_euclid(SECOND) as u32))
 }
 
 /// Writes the name of an attribute as GNU tar does.

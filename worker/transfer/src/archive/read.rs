@@ -5,9 +5,11 @@ use std::path::Path;
 
 use serde_bytes::Bytes;
 use tar::EntryType;
+use weft_pax::padding;
+use weft_pax::sparse::{Piece, read_map};
 use zstd::zstd_safe::{get_error_name, zstd_sys::ZSTD_ErrorCode};
 
-use super::header::{self, Header, RECORD, padding};
+use super::header::{Header, RECORD};
 use super::{CHECKSUM, DATA, MANIFEST, MAX_RANGES, Manifest, VERSION};
 use crate::change::{Change, Special};
 use crate::content::BLOCK;
@@ -112,10 +114,12 @@ impl Unpacker<'_> {
         let change = match kind {
             EntryType::Regular => {
                 self.writer.apply(Change::Create(path))?;
-                let ranges =
-                    if sparse.is_some() { self.input.ranges()? } else { vec![(0, stored)] };
-                for (offset, length) in ranges {
-                    self.copy(offset, length)?;
+                let pieces = match sparse {
+                    Some(_) => read_map(MAX_RANGES, || self.input.block())?,
+                    None => vec![Piece { offset: 0, size: stored }],
+                };
+                for Piece { offset, size } in pieces {
+                    self.copy(offset, size)?;
                 }
                 self.input.skip_padding()?;
                 Change::Close { size: sparse.unwrap_or(stored), attributes }
@@ -169,28 +173,6 @@ impl Input<'_> {
         let mut text = vec![0; header.stored as usize];
         self.fill(&mut text)?;
         self.skip_padding().map(|()| text)
-    }
-
-    /// Reads the offsets and lengths of the data in a file with holes.
-    fn ranges(&mut self) -> Result<Vec<(u64, u64)>> {
-        let count = self.number()?;
-        if count > MAX_RANGES as u64 {
-            return Err(invalid("a file has too many holes"));
-        }
-        let ranges = (0..count).map(|_| Ok((self.number()?, self.number()?)));
-        let ranges = ranges.collect::<Result<_>>()?;
-        self.skip_padding().map(|()| ranges)
-    }
-
-    fn number(&mut self) -> Result<u64> {
-        let mut line = [0; 21];
-        for length in 0..line.len() {
-            self.fill(&mut line[length..=length])?;
-            if let (b'\n', Some(number)) = (line[length], header::number(&line[..length])) {
-                return Ok(number);
-            }
-        }
-        Err(invalid("a list of holes cannot be read"))
     }
 
     /// Reads to the end, which makes zstd verify its own checksum. Tapes add zeros.

@@ -6,8 +6,10 @@ use std::ops::Range;
 use std::path::Path;
 
 use tar::EntryType;
+use weft_pax::padding;
+use weft_pax::sparse::{Piece, encode_map};
 
-use super::header::{Header, RECORD, padding};
+use super::header::{Header, RECORD};
 use super::{CHECKSUM, DATA, MANIFEST, MAX_RANGES, Manifest};
 use crate::attributes::{Attributes, Time};
 use crate::change::Special;
@@ -136,12 +138,10 @@ impl Packer<'_> {
         let mut list = Vec::new();
         if data < size {
             header.sparse = Some(size);
-            list.extend(format!("{}\n", ranges.len() + 1).bytes());
-            // An empty range gives the file its size.
-            for Range { start, end } in ranges.iter().chain([&(size..size)]) {
-                list.extend(format!("{start}\n{}\n", end - start).bytes());
-            }
-            list.extend(padding(list.len() as u64));
+            let pieces =
+                ranges.iter().map(|it| Piece { offset: it.start, size: it.end - it.start });
+            // An empty piece gives the file its size.
+            list = encode_map(&Vec::from_iter(pieces.chain([Piece { offset: size, size: 0 }])));
         }
         header.stored = list.len() as u64 + data;
         self.output.put(&header.encode())?;
