@@ -6,7 +6,7 @@ use http::{HeaderMap, HeaderValue, header};
 
 use crate::{
     auth,
-    registry::{challenge, rate_limit},
+    registry::challenge,
     store::{Error, Store},
     tar::{Limits, recipe},
 };
@@ -29,7 +29,7 @@ pub fn headers(value: &[u8]) {
     let Ok(value) = HeaderValue::from_bytes(value) else { return };
     let names = [header::WWW_AUTHENTICATE, header::RETRY_AFTER];
     let headers: HeaderMap = names.into_iter().map(|name| (name, value.clone())).collect();
-    let _ = (challenge::best(&headers), rate_limit::retry_after(&headers));
+    let _ = (challenge::best(&headers), weft_http::retry_after(&headers));
 }
 
 /// Reads an entry of `auths` in Docker's configuration file.

@@ -12,7 +12,7 @@ mod error;
 mod failure;
 mod host;
 mod proxy;
-pub(crate) mod rate_limit;
+mod rate_limit;
 mod read;
 mod signature;
 mod tls;

@@ -11,7 +11,7 @@ use std::{
 };
 
 use futures::{FutureExt, TryFutureExt as _, future::BoxFuture};
-use http::Uri;
+use http::{HeaderValue, Uri};
 use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_rustls::{HttpsConnector, MaybeHttpsStream};
 use hyper_util::{
@@ -19,7 +19,7 @@ use hyper_util::{
         legacy::connect::{
             Connected, Connection, HttpConnector,
             dns::{GaiAddrs, GaiResolver, Name},
-            proxy::{SocksV5, Tunnel},
+            proxy::SocksV5,
         },
         proxy::matcher::Intercept,
     },
@@ -92,14 +92,13 @@ impl Dialer {
             let io = socks.call(to).await.map_err(|error| error.to_string())?;
             return Ok(Stream { io, proxied: false });
         }
+        let io = self.tcp.call(proxy.uri().clone()).await?;
         if !url::is_https(&to) {
-            return Ok(Stream { io: self.tcp.call(proxy.uri().clone()).await?, proxied: true });
+            return Ok(Stream { io, proxied: true });
         }
-        let mut tunnel = Tunnel::new(proxy.uri().clone(), self.tcp);
-        if let Some(login) = proxy.basic_auth() {
-            tunnel = tunnel.with_auth(login.clone());
-        }
-        Ok(Stream { io: tunnel.call(to).await?, proxied: false })
+        let to = format!("{}:{}", to.host().ok_or("no host")?, url::port(&to));
+        let login = proxy.basic_auth().map(HeaderValue::as_bytes);
+        Ok(Stream { io: weft_http::tunnel(io, &to, login).await?, proxied: false })
     }
 }
 

@@ -3,12 +3,12 @@
 use http::{Method, Response, StatusCode, Uri, header};
 use hyper::body::Incoming;
 use serde::Deserialize;
+use weft_http::retry_after;
 
 use super::{
     Error,
     challenge::{self, Challenge},
     endpoint::{Call, Endpoint},
-    rate_limit::retry_after,
     url::authority,
 };
 use crate::{json, text::without_secrets};

@@ -2,7 +2,6 @@
 
 use std::{sync::Mutex, sync::PoisonError, time::Duration};
 
-use http::{HeaderMap, header};
 use tokio::time::Instant;
 
 /// Time until which a registry rejects requests.
@@ -31,16 +30,6 @@ impl RateLimit {
     }
 }
 
-/// Returns the delay of a `Retry-After` header, which has seconds or a date.
-pub(crate) fn retry_after(headers: &HeaderMap) -> Option<Duration> {
-    let text = headers.get(header::RETRY_AFTER)?.to_str().ok()?.trim();
-    if let Ok(seconds) = text.parse() {
-        return Some(Duration::from_secs(seconds));
-    }
-    let date = httpdate::parse_http_date(text).ok()?;
-    Some(date.duration_since(std::time::SystemTime::now()).unwrap_or_default())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -60,15 +49,5 @@ mod tests {
         tokio::join!(limit.wait(), limit.wait(), prolong);
         let waited = start.elapsed();
         assert!(waited >= Duration::from_secs(7) && waited < Duration::from_secs(8), "{waited:?}");
-    }
-
-    #[test]
-    fn retry_after_is_a_number_or_a_date() {
-        let read = |text: &str| {
-            retry_after(&HeaderMap::from_iter([(header::RETRY_AFTER, text.parse().unwrap())]))
-        };
-        assert_eq!(read("7"), Some(Duration::from_secs(7)));
-        assert_eq!(read("Wed, 21 Oct 2015 07:28:00 GMT"), Some(Duration::ZERO));
-        assert_eq!(read("soon"), None);
     }
 }

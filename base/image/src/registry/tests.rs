@@ -97,6 +97,7 @@ async fn requests_go_through_the_proxy() {
     let (answered, head) = tokio::join!(secure.send(&request), answer(&listener, text));
     let error = answered.unwrap_err().to_string();
     assert!(error.contains(&format!("through the proxy {address}: ")), "{error}");
+    assert!(error.contains("it answers 403 Forbidden"), "{error}");
     assert!(!error.contains("pw"), "{error}");
     assert!(head.starts_with("CONNECT registry.invalid:443 HTTP/1.1\r\n"), "{head}");
     assert!(head.contains(login), "{head}");
