@@ -9,10 +9,11 @@ use std::{
     io::{self, Write as _},
     os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant, SystemTime},
 };
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use weft_model::{State, Time, team::Deed};
 use weft_proto::{convert::value, v1};
@@ -54,10 +55,6 @@ impl AuditLog {
         Self { files: FILES.map(|name| state_dir.join(name)), inner: Mutex::default() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn add_changes(&self, states: &[Arc<State>]) {
         let mut lines = Vec::new();
         for (state, note) in states.iter().filter_map(|it| Some((it, it.note()?))) {
@@ -77,7 +74,7 @@ impl AuditLog {
 
     pub(crate) fn add_call(&self, user: String, mut deed: Deed, refused: bool) {
         if refused {
-            let refusals = &mut self.lock().refusals;
+            let refusals = &mut self.inner.lock().refusals;
             refusals.retain(|_, (since, _)| since.elapsed() < MINUTE);
             let (_, count) = refusals.entry(user.clone()).or_insert((Instant::now(), 0));
             *count += 1;
@@ -105,7 +102,7 @@ impl AuditLog {
         if lines.is_empty() {
             return;
         }
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         let write = || -> io::Result<()> {
             let mut bytes = Vec::from_iter((!inner.is_whole).then_some(b'\n'));
             for line in lines {
@@ -174,7 +171,7 @@ impl AuditLog {
             },
         ));
         let (lost, is_cut) = (
-            self.lock().lost,
+            self.inner.lock().lost,
             !old.is_empty() && records.len() < wanted.tail as usize && oldest > since,
         );
         let notices = [

@@ -4,12 +4,9 @@
 //! renewed and removed. Managers therefore tell each other of new ends directly, and each node asks
 //! all of them. An end travels as the time left, and the one with the highest serial number counts.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::{sync::watch, time::Instant};
 use weft_model::{
     NodeId, State, Time,
@@ -182,6 +179,6 @@ impl FaultBoard {
 
     fn notes(&self) -> MutexGuard<'_, Notes> {
         // Each change is a single insertion or removal.
-        self.notes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.notes.lock()
     }
 }

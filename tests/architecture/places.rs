@@ -21,6 +21,7 @@ const KERNEL: &[&str] = &["overlay/src/kernel/"];
 const NOWHERE: &[(&str, &str)] = &[
     ("Command::new(\"nft", "the daemon needs no programs of the host"),
     ("Command::new(\"ip\"", "the daemon needs no programs of the host"),
+    ("PoisonError::into_inner", "the mutex of parking_lot is never poisoned"),
 ];
 
 /// Paths whose code does no I/O, reads no clock, uses no randomness and iterates only over ordered

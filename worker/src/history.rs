@@ -3,11 +3,12 @@
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     fs,
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use nix::unistd::{SysconfVar, sysconf};
+use parking_lot::Mutex;
 use tokio::{sync::watch, time::MissedTickBehavior};
 use weft_model::{Assignments, TaskId, assignments::Item};
 use weft_proto::{
@@ -16,7 +17,7 @@ use weft_proto::{
 };
 use weft_worker_runtime::{ContainerId, Embedded, Meter};
 
-use crate::{cluster::Assigned, mutex::lock};
+use crate::cluster::Assigned;
 
 /// IDs of a task and its service; both are empty for the node.
 type Owner = [String; 2];
@@ -46,7 +47,7 @@ impl History {
             let (runtime, assigned) = (runtime.clone(), Arc::clone(&assigned.borrow().1));
             let meters = Arc::clone(&meters);
             if let Ok(read) = weft_proto::task::spawn_blocking(move || {
-                read(&runtime, &assigned, &mut lock(&meters))
+                read(&runtime, &assigned, &mut meters.lock())
             })
             .await
             {
@@ -57,7 +58,7 @@ impl History {
 
     /// Adds a point for each reading. The first readings of a daemon, without `elapsed`, give none.
     fn record(&self, readings: Vec<(Owner, Counters)>, elapsed: Option<Duration>) {
-        let mut tracks = lock(&self.0);
+        let mut tracks = self.0.lock();
         tracks.values_mut().for_each(|track| track.age += 1);
         for (owner, counters) in readings {
             // The counters of a task that has started meanwhile began at 0.
@@ -81,7 +82,7 @@ impl History {
     /// without IDs for the node.
     pub(crate) fn series(&self, ids: &[String], length: usize) -> BTreeMap<String, UsageSeries> {
         let (wanted, mut found) = (BTreeSet::from_iter(ids), BTreeMap::new());
-        for (owner, track) in lock(&self.0).iter() {
+        for (owner, track) in self.0.lock().iter() {
             if wanted.is_empty() {
                 // The node's own figures include the processor time and memory of its tasks.
                 let share = track.points().take(length).map(|point| match owner[0].is_empty() {

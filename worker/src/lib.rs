@@ -31,7 +31,6 @@ pub mod history;
 pub mod host;
 pub mod images;
 pub mod local;
-mod mutex;
 pub mod network;
 pub mod plugins;
 pub mod reset;

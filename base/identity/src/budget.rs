@@ -9,7 +9,9 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 /// Prefix length that an IPv6 customer commonly controls (RFC 6177): its addresses are one source.
 const IPV6_SOURCE_BITS: u32 = 64;
@@ -66,12 +68,7 @@ impl Budget {
     /// Returns a permit for a handshake; `None` if the source has reached its limit.
     pub fn admit(&self, from: IpAddr) -> Option<Permit> {
         let key = (AuthLevel::Handshaking, source(from), String::new());
-        self.lock().take(&key, &self.shares).then(|| Permit { key, budget: self.clone() })
-    }
-
-    /// Ignores poisoning, because the counts are consistent after every statement.
-    fn lock(&self) -> MutexGuard<'_, Counts> {
-        self.counts.lock().unwrap_or_else(PoisonError::into_inner)
+        self.counts.lock().take(&key, &self.shares).then(|| Permit { key, budget: self.clone() })
     }
 }
 
@@ -81,7 +78,7 @@ impl Permit {
     pub fn settle(mut self, level: AuthLevel, holder: &str) -> Option<Self> {
         let key = (level, self.key.1, holder.to_owned());
         {
-            let mut counts = self.budget.lock();
+            let mut counts = self.budget.counts.lock();
             if !counts.take(&key, &self.budget.shares) {
                 return None;
             }
@@ -94,7 +91,7 @@ impl Permit {
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        self.budget.lock().release(&self.key);
+        self.budget.counts.lock().release(&self.key);
     }
 }
 
@@ -163,8 +160,11 @@ mod tests {
         assert!(budget.admit(ip("10.0.0.2")).is_some());
         drop(held);
         assert!(budget.admit(ip("10.0.0.1")).is_some());
-        assert!(budget.lock().by_key.is_empty(), "sources without connections are forgotten");
-        assert!(budget.lock().totals.values().all(|total| *total == 0));
+        assert!(
+            budget.counts.lock().by_key.is_empty(),
+            "sources without connections are forgotten"
+        );
+        assert!(budget.counts.lock().totals.values().all(|total| *total == 0));
     }
 
     #[test]

@@ -1,11 +1,12 @@
 //! Registry of open connections, so that those of a removed or demoted node can be closed at once.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 use std::{collections::BTreeMap, net::SocketAddr};
 
 use futures::task::AtomicWaker;
+use parking_lot::Mutex;
 
 use super::{peer::Peer, roots::Signer};
 
@@ -37,7 +38,7 @@ impl Registry {
     /// Closes every connection selected by `which`, and returns their number. Their requests fail
     /// at once.
     pub fn cut(&self, which: impl Fn(&ConnectionInfo) -> bool) -> usize {
-        let table = self.lock();
+        let table = self.0.lock();
         let picked = table.open.values().filter(|(info, _)| which(info));
         picked
             .map(|(_, switch)| {
@@ -48,21 +49,16 @@ impl Registry {
     }
 
     pub fn open(&self) -> Vec<ConnectionInfo> {
-        self.lock().open.values().map(|(info, _)| info.clone()).collect()
+        self.0.lock().open.values().map(|(info, _)| info.clone()).collect()
     }
 
     pub(super) fn register(&self, info: ConnectionInfo) -> Registration {
         let switch = Arc::new(Switch::default());
-        let mut table = self.lock();
+        let mut table = self.0.lock();
         let number = table.next;
         table.next += 1;
         table.open.insert(number, (info, switch.clone()));
         Registration { number, switch, registry: self.clone() }
-    }
-
-    /// Ignores poisoning, because no statement leaves the table half changed.
-    fn lock(&self) -> MutexGuard<'_, Table> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -82,7 +78,7 @@ impl Registration {
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        self.registry.lock().open.remove(&self.number);
+        self.registry.0.lock().open.remove(&self.number);
     }
 }
 

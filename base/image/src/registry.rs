@@ -24,11 +24,12 @@ mod url;
 use std::{
     collections::HashMap,
     path::PathBuf,
-    sync::{Arc, Mutex, OnceLock, PoisonError},
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
 use http::Uri;
+use parking_lot::Mutex;
 use rustls::RootCertStore;
 
 pub use blob::Blob;
@@ -103,7 +104,7 @@ impl Shared {
     }
 
     fn rate_limit(&self, host: &str) -> Arc<RateLimit> {
-        let mut all = self.rate_limits.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.rate_limits.lock();
         all.entry(host.to_owned()).or_default().clone()
     }
 }

@@ -28,8 +28,8 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
 pub use layers::{Hold, Layer};
@@ -276,7 +276,7 @@ impl Store {
 
     fn state(&self) -> MutexGuard<'_, State> {
         // A panic cannot leave the state half changed.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     pub(crate) fn image_dir(&self, id: &Digest) -> PathBuf {

@@ -2,11 +2,11 @@
 
 use std::{
     collections::HashMap,
-    sync::{Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
 
 use http::StatusCode;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::mpsc;
 use weft_client::request_id;
 use weft_docker_types::detach_keys::Keys;
@@ -44,7 +44,7 @@ pub struct Execs(Mutex<HashMap<String, Exec>>);
 
 impl Execs {
     pub fn lock(&self) -> MutexGuard<'_, HashMap<String, Exec>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub fn insert(&self, exec: Exec) -> Result<String> {

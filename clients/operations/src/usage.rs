@@ -3,11 +3,12 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use futures::{StreamExt as _, stream};
+use parking_lot::Mutex;
 use tokio::time::timeout;
 use weft_client::Client;
 use weft_docker_types::text::size;
@@ -92,9 +93,7 @@ impl Past {
         answer: Option<BTreeMap<String, UsageSeries>>,
     ) -> BTreeMap<String, UsageSeries> {
         let (mut kept, age) =
-            (self.0.lock().unwrap_or_else(PoisonError::into_inner), |at: &Instant| {
-                at.elapsed().div_duration_f32(INTERVAL).ceil() as usize
-            });
+            (self.0.lock(), |at: &Instant| at.elapsed().div_duration_f32(INTERVAL).ceil() as usize);
         kept.retain(|_, (at, _)| age(at) < POINTS);
         if let Some(answer) = answer {
             kept.extend(

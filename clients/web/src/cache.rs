@@ -1,11 +1,8 @@
 //! Answers that all visitors share, so that their number does not load the cluster.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use tokio::{
     sync::watch,
     time::{Instant, timeout},
@@ -56,7 +53,7 @@ impl<T: Send + Sync + 'static> Cache<T> {
         key: &str,
         load: impl Future<Output = T> + Send + 'static,
     ) -> Option<watch::Receiver<Entry<T>>> {
-        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.entries.lock();
         let now = Instant::now();
         entries.retain(|_, it| it.receiver_count() > 0);
         if entries.len() >= ENTRIES_MAX && !entries.contains_key(key) {

@@ -3,10 +3,11 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use weft_manager_controller::templates;
 use weft_model::{
@@ -57,7 +58,7 @@ impl Changes {
     /// Takes up `newest` and keeps it for `keep`, unless the present state is still kept and has the
     /// revision `needed`. Otherwise each of a thousand sessions would derive the groups anew.
     pub(super) fn follow(&self, newest: Arc<State>, needed: u64, keep: Duration) {
-        let (mut seen, now) = (self.lock(), Instant::now());
+        let (mut seen, now) = (self.0.lock(), Instant::now());
         let is_kept = seen.state.revision() >= needed && seen.kept_until.is_some_and(|it| now < it);
         if newest.revision() > seen.state.revision() && !is_kept {
             seen.advance(newest);
@@ -65,15 +66,10 @@ impl Changes {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Seen> {
-        // Every update is complete before anything can panic.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the state, and the groups of `node` in it. There are no groups if the node's
     /// assignments are the same as at revision `since`.
     pub(super) fn latest(&self, node: NodeId, since: Option<u64>) -> (Arc<State>, Option<Groups>) {
-        let mut seen = self.lock();
+        let mut seen = self.0.lock();
         let state = Arc::clone(&seen.state);
         let changed = seen.by_node.get(&node).copied().unwrap_or(seen.all_nodes);
         let groups = since.is_none_or(|since| changed > since).then(|| seen.groups_of(node));

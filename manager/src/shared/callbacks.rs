@@ -1,13 +1,9 @@
 //! Connections to closed nodes. Such a node keeps a line open to this manager, gets a ticket on it
 //! for each connection that is needed, and connects with that ticket.
 
-use std::{
-    collections::BTreeMap,
-    io,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tonic::Status;
 use weft_identity::Pipe;
@@ -38,18 +34,18 @@ struct Table {
 impl Callbacks {
     /// Makes `line` the one of `node`, in place of an older one.
     pub(crate) fn add_line(&self, node: NodeId, line: Line) {
-        self.lock().lines.insert(node, line);
+        self.0.lock().lines.insert(node, line);
     }
 
     pub(crate) fn remove_line(&self, node: NodeId, line: &Line) {
-        let mut table = self.lock();
+        let mut table = self.0.lock();
         if table.lines.get(&node).is_some_and(|present| present.same_channel(line)) {
             table.lines.remove(&node);
         }
     }
 
     pub(crate) fn line(&self, node: NodeId) -> Option<Line> {
-        self.lock().lines.get(&node).cloned()
+        self.0.lock().lines.get(&node).cloned()
     }
 
     /// Asks a node for a connection, and waits for it.
@@ -57,7 +53,7 @@ impl Callbacks {
         let ticket = format!("{:032x}{:032x}", rand::random::<u128>(), rand::random::<u128>());
         let (sender, mut answer) = oneshot::channel();
         {
-            let mut table = self.lock();
+            let mut table = self.0.lock();
             table.waiting.retain(|_, waiting| !waiting.is_closed());
             table.waiting.insert((node, ticket.clone()), sender);
         }
@@ -82,21 +78,16 @@ impl Callbacks {
 
     /// Hands a connection to the request with this ticket, if that was made to `node`.
     pub(crate) fn answer(&self, node: NodeId, ticket: String, pipe: Pipe) -> bool {
-        let waiting = self.lock().waiting.remove(&(node, ticket));
+        let waiting = self.0.lock().waiting.remove(&(node, ticket));
         waiting.is_some_and(|waiting| waiting.send(pipe).is_ok())
     }
 
     /// Reserves a connection from another node to `node`, unless it has too many.
     pub(crate) fn reserve_splice(&self, node: NodeId) -> Option<OwnedSemaphorePermit> {
-        let mut table = self.lock();
+        let mut table = self.0.lock();
         table.splices.retain(|_, room| room.available_permits() < SPLICES_MAX);
         let room = table.splices.entry(node).or_insert_with(|| Semaphore::new(SPLICES_MAX).into());
         Arc::clone(room).try_acquire_owned().ok()
-    }
-
-    /// Ignores poisoning, because no statement leaves the table half changed.
-    fn lock(&self) -> MutexGuard<'_, Table> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

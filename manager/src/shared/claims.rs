@@ -1,11 +1,8 @@
 //! The resources that parallel writes have claimed.
 
-use std::{
-    collections::BTreeSet,
-    net::IpAddr,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeSet, net::IpAddr};
 
+use parking_lot::{Mutex, MutexGuard};
 use weft_model::{NodeId, ServiceId};
 
 #[derive(Default)]
@@ -45,6 +42,6 @@ impl InFlight {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, Claims> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

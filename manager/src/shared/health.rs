@@ -1,11 +1,9 @@
 //! The observations that a manager keeps in memory to judge the health of the cluster.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::collections::BTreeMap;
 
 use arc_swap::ArcSwap;
+use parking_lot::{Mutex, MutexGuard};
 use weft_manager_controller::clearance::{Clearances, Contacts};
 use weft_manager_health::{Problem, recurrence::Recurrence, services::Services, site::Site};
 use weft_model::{NodeId, Time};
@@ -37,7 +35,7 @@ pub(crate) struct Memory {
 
 impl Health {
     pub fn memory(&self) -> MutexGuard<'_, Memory> {
-        self.memory.lock().unwrap_or_else(PoisonError::into_inner)
+        self.memory.lock()
     }
 
     /// Forgets what an earlier term has learned.

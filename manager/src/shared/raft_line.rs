@@ -1,11 +1,9 @@
 //! A connection for Raft messages. Messages travel on open streams, one at a time on each: a call of
 //! its own would cost three packets and a new authorization for each message.
 
-use std::{
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::{sync::mpsc, time::Instant};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming, transport::Channel};
@@ -44,14 +42,15 @@ impl RaftLine {
     /// Sends a message and returns the answer. If the future is dropped, so is its stream, which
     /// would deliver the answer to the next caller.
     pub(super) async fn call(&self, request: RaftCallRequest) -> Result<RaftCallResponse, Status> {
-        let has_failed = self.lock().failed.is_some_and(|failed| failed.elapsed() < STREAM_RETRY);
+        let has_failed =
+            self.streams.lock().failed.is_some_and(|failed| failed.elapsed() < STREAM_RETRY);
         if !self.is_for_large && !has_failed {
             if let Some(response) = self.exchange(request.clone()).await {
                 return Ok(response);
             }
             // A new store accepts only single calls until it has the sender in its state.
             // Raft tolerates a message that arrives twice.
-            *self.lock() = Streams { idle: Vec::new(), failed: Some(Instant::now()) };
+            *self.streams.lock() = Streams { idle: Vec::new(), failed: Some(Instant::now()) };
         }
         Ok(RaftServiceClient::new(self.channel.clone()).call(request).await?.into_inner())
     }
@@ -72,17 +71,13 @@ impl RaftLine {
             }
         };
         let response = stream.responses.message().await.ok()??;
-        self.lock().idle.push(stream);
+        self.streams.lock().idle.push(stream);
         Some(response)
     }
 
     fn take_idle(&self) -> Option<Exchange> {
-        let mut streams = self.lock();
+        let mut streams = self.streams.lock();
         streams.idle.retain(|stream| stream.opened.elapsed() < STREAM_LIFETIME);
         streams.idle.pop()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Streams> {
-        self.streams.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

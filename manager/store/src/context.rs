@@ -2,9 +2,10 @@
 //! and whether it may still take part.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::{sync::watch, time::Instant};
 
 use crate::disk_space::{DiskSpace, Space};
@@ -120,18 +121,18 @@ impl RaftContext {
     }
 
     pub(crate) fn group(&self) -> String {
-        lock(&self.group).clone()
+        self.group.lock().clone()
     }
 
     /// Returns whether this store belongs to no group yet, and `group` was created by a recovery of
     /// the cluster.
     pub(crate) fn may_join(&self, group: &str) -> bool {
-        let empty = lock(&self.membership).nodes().next().is_none();
+        let empty = self.membership.lock().nodes().next().is_none();
         empty && succeeds(group, &self.group())
     }
 
     pub(crate) fn set_group(&self, group: &str) {
-        group.clone_into(&mut lock(&self.group));
+        group.clone_into(&mut self.group.lock());
     }
 
     /// Excludes this store if `group` was created by a later recovery than its own group.
@@ -152,7 +153,7 @@ impl RaftContext {
         shown: Known,
         expected: Option<Incarnation>,
     ) -> Result<(), Refusal> {
-        let verdict = lock(&self.fence).admit(number, shown, expected);
+        let verdict = self.fence.lock().admit(number, shown, expected);
         if let Err(refusal) = &verdict {
             self.note_refusal(number, refusal);
         }
@@ -170,40 +171,40 @@ impl RaftContext {
 
     /// Records that communication with a manager has succeeded.
     pub(crate) fn accepted_by(&self, number: u64) {
-        lock(&self.refusals).remove(&number);
+        self.refusals.lock().remove(&number);
     }
 
     /// Records an answer of manager `number`, whatever it says.
     pub(crate) fn answers(&self, number: u64) {
-        lock(&self.answered).insert(number, Instant::now());
+        self.answered.lock().insert(number, Instant::now());
     }
 
     /// Returns the other managers that have answered within `patience`.
     pub(crate) fn answering(&self, patience: Duration) -> BTreeSet<u64> {
-        let answered = lock(&self.answered);
+        let answered = self.answered.lock();
         let lately = answered.iter().filter(|(_, at)| at.elapsed() < patience);
         lately.map(|(number, _)| *number).collect()
     }
 
     /// Records that a message of `leader` was accepted.
     pub(crate) fn follows(&self, leader: u64) {
-        *lock(&self.followed) = Some((leader, Instant::now()));
+        *self.followed.lock() = Some((leader, Instant::now()));
         self.lag().postpone_election(Instant::now());
     }
 
     pub(crate) fn lag(&self) -> MutexGuard<'_, Lag> {
-        lock(&self.lag)
+        self.lag.lock()
     }
 
     /// Returns the time since a message of `leader` was last accepted.
     pub(crate) fn silence_of(&self, leader: u64) -> Option<Duration> {
-        let followed = *lock(&self.followed);
+        let followed = *self.followed.lock();
         followed.filter(|(number, _)| *number == leader).map(|(_, at)| at.elapsed())
     }
 
     /// Records how much space manager `number` has on its disk.
     pub(crate) fn note_space(&self, number: u64, space: Space) {
-        let mut short = lock(&self.short);
+        let mut short = self.short.lock();
         match space {
             Space::Enough => drop(short.remove(&number)),
             Space::Low | Space::Out => drop(short.insert(number, space)),
@@ -212,7 +213,7 @@ impl RaftContext {
 
     /// Returns the managers whose disks are nearly full, including this one.
     pub(crate) fn short_of_room(&self) -> BTreeSet<u64> {
-        let mut short = BTreeSet::from_iter(lock(&self.short).keys().copied());
+        let mut short = BTreeSet::from_iter(self.short.lock().keys().copied());
         if self.room.space() != Space::Enough {
             short.insert(self.number);
         }
@@ -221,7 +222,8 @@ impl RaftContext {
 
     /// Returns the other managers that refuse entries for lack of space.
     pub(crate) fn out_of_room(&self) -> BTreeSet<u64> {
-        lock(&self.short)
+        self.short
+            .lock()
             .iter()
             .filter(|(_, space)| **space == Space::Out)
             .map(|(number, _)| *number)
@@ -229,7 +231,7 @@ impl RaftContext {
     }
 
     pub(crate) fn refusals(&self) -> BTreeMap<u64, Refusal> {
-        lock(&self.refusals).clone()
+        self.refusals.lock().clone()
     }
 
     pub(crate) fn condemned(&self) -> watch::Receiver<Option<Refusal>> {
@@ -237,15 +239,15 @@ impl RaftContext {
     }
 
     pub(crate) fn remembered(&self) -> BTreeMap<u64, Known> {
-        lock(&self.fence).all().clone()
+        self.fence.lock().all().clone()
     }
 
     pub(crate) fn fence(&self) -> Fence {
-        lock(&self.fence).clone()
+        self.fence.lock().clone()
     }
 
     pub(crate) fn set_membership(&self, membership: Arc<StoredMembership>) {
-        *lock(&self.membership) = membership;
+        *self.membership.lock() = membership;
     }
 
     /// Returns whether this store may stand for election: the membership must have its incarnation,
@@ -258,21 +260,21 @@ impl RaftContext {
     /// Returns the entry of the membership, if that has this store. Until then a new store replays
     /// the memberships of the past.
     fn member_at(&self) -> Option<LogId> {
-        let membership = lock(&self.membership).clone();
+        let membership = self.membership.lock().clone();
         let own = membership.get_node(&self.number)?;
         membership.log_id().filter(|_| own.incarnation == self.boot.incarnation)
     }
 
     /// Returns the incarnation that the membership has for a manager.
     fn expected(&self, number: u64) -> Option<Incarnation> {
-        let membership = lock(&self.membership).clone();
+        let membership = self.membership.lock().clone();
         membership.get_node(&number).map(|record| record.incarnation)
     }
 
     /// Returns the current address of a manager, which may have changed since the connection was
     /// created.
     pub(crate) fn address(&self, number: u64) -> Option<String> {
-        let membership = lock(&self.membership).clone();
+        let membership = self.membership.lock().clone();
         membership.get_node(&number).map(|record| record.address.clone())
     }
 
@@ -297,8 +299,8 @@ impl RaftContext {
     }
 
     fn hear(&self, remembered: &BTreeMap<u64, Known>) {
-        let membership = lock(&self.membership).clone();
-        let mut fence = lock(&self.fence);
+        let membership = self.membership.lock().clone();
+        let mut fence = self.fence.lock();
         for (number, told) in remembered.iter().filter(|(number, _)| **number != self.number) {
             let expected = membership.get_node(number).map(|record| record.incarnation);
             fence.hear(*number, *told, expected);
@@ -311,7 +313,7 @@ impl RaftContext {
         if matches!(refusal, Refusal::NoRoom { .. }) {
             return;
         }
-        let mut refusals = lock(&self.refusals);
+        let mut refusals = self.refusals.lock();
         if refusals.get(&number) == Some(refusal) {
             return;
         }
@@ -351,9 +353,4 @@ impl RaftContext {
             true
         });
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Every change under these locks is a single assignment or map operation.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -2,9 +2,9 @@
 //! to apply them.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 /// Maximum size of the encoded proposals. The oldest are dropped first.
 const BYTES_MAX: usize = 1024 * 1024;
@@ -27,7 +27,7 @@ impl<P> Default for Decoded<P> {
 
 impl<P> Decoded<P> {
     pub(crate) fn keep(&self, index: u64, encoded: Bytes, proposal: P) {
-        let mut kept = self.lock();
+        let mut kept = self.0.lock();
         kept.bytes += encoded.len();
         kept.proposals.push_back((index, encoded, proposal));
         while kept.bytes > BYTES_MAX && kept.pop_up_to(u64::MAX).is_some() {}
@@ -36,13 +36,9 @@ impl<P> Decoded<P> {
     /// Returns the proposal at `index` and drops those before it. The bytes are compared, because
     /// another leader may have replaced the entry.
     pub(crate) fn take(&self, index: u64, encoded: &Bytes) -> Option<P> {
-        let mut kept = self.lock();
+        let mut kept = self.0.lock();
         let mut earlier = std::iter::from_fn(|| kept.pop_up_to(index));
         earlier.find(|(at, bytes, _)| *at == index && bytes == encoded).map(|(.., it)| it)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Kept<P>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -65,7 +61,7 @@ mod tests {
         }
         assert_eq!(decoded.take(2, &"new".into()), None);
         assert_eq!(decoded.take(3, &"b".into()), Some("b"));
-        assert_eq!(decoded.lock().bytes, 0);
+        assert_eq!(decoded.0.lock().bytes, 0);
     }
 
     #[test]

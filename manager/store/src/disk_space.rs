@@ -12,13 +12,14 @@ use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use nix::errno::Errno;
 use nix::fcntl::{FallocateFlags, fallocate};
 use nix::sys::statfs::{BTRFS_SUPER_MAGIC, statfs};
 use nix::sys::statvfs::statvfs;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::Backend;
@@ -81,7 +82,7 @@ impl DiskSpace {
     pub(crate) fn free(&self) -> u64 {
         match &self.place {
             SpaceSource::Disk { dir, last, .. } => {
-                let mut last = last.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut last = last.lock();
                 last.take_if(|(at, _)| at.elapsed() > REMEMBERED);
                 last.get_or_insert_with(|| (Instant::now(), free_bytes(dir))).1
             }

@@ -5,8 +5,7 @@
 //! while the term lasts. So on an intact store, the pair of the last voted term and the last index
 //! of an entry of that term only grows.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 /// Durable progress of a store, ordered by term, then by index.
@@ -24,11 +23,11 @@ pub(crate) struct DurableMark(Mutex<HighWaterMark>);
 
 impl DurableMark {
     pub(crate) fn get(&self) -> HighWaterMark {
-        *self.lock()
+        *self.0.lock()
     }
 
     pub(crate) fn voted(&self, term: u64) {
-        let mut mark = self.lock();
+        let mut mark = self.0.lock();
         if term > mark.term {
             *mark = HighWaterMark { term, index: 0 };
         }
@@ -36,15 +35,10 @@ impl DurableMark {
 
     /// Records that the log is durable up to the entry of `term` at `index`.
     pub(crate) fn flushed(&self, term: u64, index: u64) {
-        let mut mark = self.lock();
+        let mut mark = self.0.lock();
         if term == mark.term && index > mark.index {
             mark.index = index;
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HighWaterMark> {
-        // Both fields are plain numbers, so a panic cannot leave them inconsistent.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

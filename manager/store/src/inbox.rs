@@ -1,11 +1,12 @@
 //! Receives messages: [`RaftContext`] checks them, then the Raft library handles them.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use openraft::EntryPayload;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, VoteRequest};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::Machine;
@@ -121,7 +122,7 @@ impl<M: Machine> Inbox<M> {
         self.check_room(piece.total)?;
         let vote = piece.vote;
         let added = {
-            let mut arriving = self.arriving.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut arriving = self.arriving.lock();
             arriving.add(from, &piece)?
         };
         let Some(sealed) = added else { return Ok(Answer::Piece) };

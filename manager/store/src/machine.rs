@@ -6,13 +6,14 @@
 use std::collections::VecDeque;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::codec;
@@ -58,12 +59,12 @@ impl<M: Machine> View<M> {
 
     /// Returns and removes the states after each entry, oldest first.
     pub(crate) fn take_applied_states(&self) -> Vec<Arc<M>> {
-        let mut trail = self.trail.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut trail = self.trail.lock();
         trail.drain(..).collect()
     }
 
     fn note(&self, state: Arc<M>) {
-        let mut trail = self.trail.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut trail = self.trail.lock();
         if trail.len() == TRAIL_MAX {
             trail.pop_front();
         }

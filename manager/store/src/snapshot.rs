@@ -6,9 +6,10 @@
 
 use std::borrow::Cow;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError, TryLockError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use weft_identity::Cipher;
 
@@ -71,7 +72,7 @@ impl Snapshots {
 
     /// Saves `sealed` as the newest snapshot and removes the others.
     pub(crate) fn keep(&self, meta: &SnapshotMeta, sealed: &Bytes) -> io::Result<()> {
-        let closed = self.closed.lock().unwrap_or_else(PoisonError::into_inner);
+        let closed = self.closed.lock();
         if *closed {
             return Err(io::Error::other("the store is closed"));
         }
@@ -90,17 +91,14 @@ impl Snapshots {
     /// Refuses further snapshots, because the library does not wait for one that is being built.
     /// Returns false while a file is being written.
     pub(crate) fn try_close(&self) -> bool {
-        match self.closed.try_lock() {
-            Ok(mut closed) => *closed = true,
-            Err(TryLockError::Poisoned(closed)) => *closed.into_inner() = true,
-            Err(TryLockError::WouldBlock) => return false,
-        }
+        let Some(mut closed) = self.closed.try_lock() else { return false };
+        *closed = true;
         true
     }
 
     /// Encrypts all snapshots with the current key.
     pub(crate) fn encrypt(&self) -> io::Result<()> {
-        let _writing = self.closed.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writing = self.closed.lock();
         for name in self.names()? {
             if let Some(bytes) = self.read(&name)? {
                 self.write(&name, &bytes)?;

@@ -14,11 +14,12 @@ mod relay;
 mod upstream;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared, WeakShared};
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use cache::{Cache, Key};
@@ -81,7 +82,7 @@ impl Forwarder {
         external: &ForwardedQuery,
     ) -> Option<Vec<u8>> {
         let key = Key::new(upstreams, external);
-        let (relay, age) = lock(&self.cache).get(&key, Instant::now())?;
+        let (relay, age) = self.cache.lock().get(&key, Instant::now())?;
         Some(relay.reply(external, age))
     }
 
@@ -115,7 +116,7 @@ impl Forwarder {
     }
 
     fn pending_query(&self, key: &Key) -> Option<InFlightQuery> {
-        lock(&self.pending).get(key).and_then(WeakShared::upgrade)
+        self.pending.lock().get(key).and_then(WeakShared::upgrade)
     }
 
     /// Starts a query. It stays in flight, and keeps its slot, as long as any client waits for the
@@ -134,13 +135,13 @@ impl Forwarder {
             let relay = Arc::new(found.relay);
             if found.keep {
                 let key = landing.key.clone();
-                lock(&landing.forwarder.cache).insert(key, relay.clone(), Instant::now());
+                landing.forwarder.cache.lock().insert(key, relay.clone(), Instant::now());
             }
             Some(relay)
         };
         let pending_query = pending_query.boxed().shared();
         if let Some(weak) = pending_query.downgrade() {
-            lock(&self.pending).insert(key, weak);
+            self.pending.lock().insert(key, weak);
         }
         pending_query
     }
@@ -156,11 +157,6 @@ struct InFlightGuard {
 
 impl Drop for InFlightGuard {
     fn drop(&mut self) {
-        lock(&self.forwarder.pending).remove(&self.key);
+        self.forwarder.pending.lock().remove(&self.key);
     }
-}
-
-/// The tables stay usable after a panic of a lock's holder: at worst an entry is missing.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -16,9 +16,10 @@ mod udp;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{TcpListener, UdpSocket};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::SetOnce;
 use tokio::task::JoinSet;
@@ -30,7 +31,7 @@ use thread::{Thread, keep_serving};
 pub use totals::{Origin, Outcome, Totals, WAITS};
 
 use crate::dns_client::DnsClient;
-use crate::forward::{Forwarder, lock};
+use crate::forward::Forwarder;
 use crate::zone::Zones;
 
 #[derive(Debug)]
@@ -121,7 +122,7 @@ impl Server {
         udp: UdpSocket,
         tcp: TcpListener,
     ) -> Result<(), ServeError> {
-        let mut running = lock(&self.running);
+        let mut running = self.running.lock();
         if running.contains_key(key) {
             return Err(ServeError::Exists { key: key.into() });
         }
@@ -147,7 +148,7 @@ impl Server {
 
     /// Changes the identity of a sandbox (its networks and servers), effective with the next query.
     pub fn update(&self, key: &str, dns_client: DnsClient) -> Result<(), ServeError> {
-        let running = lock(&self.running);
+        let running = self.running.lock();
         let unknown = || ServeError::Unknown { key: key.into() };
         running.get(key).ok_or_else(unknown)?.sandbox.update(dns_client);
         Ok(())
@@ -156,16 +157,16 @@ impl Server {
     /// Stops serving a sandbox and closes its sockets.
     pub fn remove(&self, key: &str) -> Result<(), ServeError> {
         let unknown = || ServeError::Unknown { key: key.into() };
-        lock(&self.running).remove(key).map(drop).ok_or_else(unknown)
+        self.running.lock().remove(key).map(drop).ok_or_else(unknown)
     }
 
     /// Returns the keys of the served sandboxes, in order.
     pub fn sandboxes(&self) -> Vec<String> {
-        lock(&self.running).keys().cloned().collect()
+        self.running.lock().keys().cloned().collect()
     }
 
     pub fn stats(&self, key: &str) -> Option<Stats> {
-        lock(&self.running).get(key).map(|running| running.sandbox.counters.read())
+        self.running.lock().get(key).map(|running| running.sandbox.counters.read())
     }
 
     /// Returns the counters of all sandboxes since the server's start.
@@ -177,7 +178,7 @@ impl Server {
     pub async fn shutdown(&self) {
         // Fails if this is the second call.
         let _ = self.shared.ending.set(());
-        let all = std::mem::take(&mut *lock(&self.running));
+        let all = std::mem::take(&mut *self.running.lock());
         for running in all.into_values() {
             running.tasks.join_all().await;
         }

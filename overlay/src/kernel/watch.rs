@@ -6,10 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::codec::{self, Received, get_u16};
@@ -192,22 +193,17 @@ fn drain(socket: &OwnedFd, buffer: &mut [u8], dirty: &Mutex<Dirty>) -> bool {
     loop {
         match sys::receive(socket, buffer, libc::MSG_DONTWAIT) {
             Ok((length, nsid)) => {
-                let mut dirty = lock(dirty);
+                let mut dirty = dirty.lock();
                 for message in codec::messages(&buffer[..length]) {
                     relevant |= dirty.record(nsid.filter(|id| *id >= 0), &message);
                 }
             }
             Err(error) if error.raw_os_error() == Some(libc::ENOBUFS) => {
-                lock(dirty).lost = true;
+                dirty.lock().lost = true;
                 relevant = true;
             }
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(_) => return relevant,
         }
     }
-}
-
-fn lock(dirty: &Mutex<Dirty>) -> MutexGuard<'_, Dirty> {
-    // The set is valid after any panic of its holder: it is only ever replaced or added to.
-    dirty.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -5,11 +5,12 @@
 
 use std::os::fd::AsFd as _;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::eventfd::{EfdFlags, EventFd};
+use parking_lot::Mutex;
 use tokio::sync::mpsc::error::TryRecvError;
 use tokio::sync::{mpsc, oneshot, watch};
 use weft_wireguard::Status;
@@ -170,13 +171,13 @@ impl Reconciler {
     /// cause no notification.
     pub fn traffic_sets(&self) -> Result<TrafficSets, ReconcilerError> {
         let sets = TrafficSets::open().map_err(ReconcilerError::Open)?;
-        lock(&self.dirty).ignored.insert(sets.0.port());
+        self.dirty.lock().ignored.insert(sets.0.port());
         Ok(sets)
     }
 
     /// Like [`Self::traffic_sets`], for the [`TrafficSets::port`] of another process.
     pub fn replace_ignored_port(&self, old: Option<u32>, new: Option<u32>) {
-        let mut dirty = lock(&self.dirty);
+        let mut dirty = self.dirty.lock();
         dirty.ignored.retain(|port| Some(*port) != old);
         dirty.ignored.extend(new);
     }
@@ -221,11 +222,12 @@ fn serve(
         // The caller may be gone; the work was done nevertheless.
         match call {
             Call::Reconcile { desired, completeness, scope, answer } => {
-                let changed = lock(dirty).take();
+                let changed = dirty.lock().take();
                 let scope = if changed.is_some() { scope } else { Scope::Full };
                 reconciler.notify(changed.unwrap_or_default());
                 let report = reconciler.reconcile_shared(&desired, completeness, &scope);
-                lock(dirty)
+                dirty
+                    .lock()
                     .recognise(reconciler.kernel().ports(), reconciler.kernel().namespace_ids());
                 applied = desired;
                 drop(answer.send(report));
@@ -256,9 +258,4 @@ fn release_packets(reconciler: &mut KernelReconciler<LinuxKernel>, applied: &Dat
     {
         tracing::warn!(sandbox = key, %error, "failed to release queued packets");
     }
-}
-
-fn lock(dirty: &Mutex<Dirty>) -> std::sync::MutexGuard<'_, Dirty> {
-    // The set is valid after any panic of its holder: it is only ever replaced or added to.
-    dirty.lock().unwrap_or_else(PoisonError::into_inner)
 }

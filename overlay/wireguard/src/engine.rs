@@ -16,7 +16,6 @@ use crate::{
     lane::{Counters, Handle, Lane, Order, Report, Setup},
     router::Router,
     sys::Udp,
-    sys::lock,
     tables::{BadConfig, Tables},
     verifier::{self, Limiters, RESPONSES, Rules, Shared},
 };
@@ -202,7 +201,7 @@ impl Engine {
             ask(lane);
         }
         // After the lanes, which must know a node before they receive its initiations.
-        *lock(&self.shared.rules) = Arc::new(Rules {
+        *self.shared.rules.lock() = Arc::new(Rules {
             tables: Arc::clone(&self.tables),
             limiters: self.sifters.clone(),
             lanes,
@@ -221,7 +220,7 @@ impl Engine {
             counters.merge(report.counters);
             devices.extend(report.devices);
         }
-        counters.merge(lock(&self.shared.counters).clone());
+        counters.merge(self.shared.counters.lock().clone());
         let (peers, drops) = counters.into_parts();
         Status {
             version: env!("CARGO_PKG_VERSION").to_owned(),

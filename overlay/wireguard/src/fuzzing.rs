@@ -15,7 +15,6 @@ use crate::{
     message,
     router::stream::{Decoder, Direction, packets},
     sys::Udp,
-    sys::lock,
     tables::Tables,
     verifier::{self, Limiters, RESPONSES, Rules, Shared},
 };
@@ -40,7 +39,7 @@ impl Receiver {
         let keys = || tables.own.iter().map(|own| own.public);
         let limiters = keys().map(|key| (key, Arc::new(limiter(key.0)))).collect();
         let lanes = vec![handle.clone()];
-        *lock(&shared.rules) = Arc::new(Rules {
+        *shared.rules.lock() = Arc::new(Rules {
             tables: Arc::clone(&tables),
             limiters: keys().map(|key| (key, Arc::new(Limiters::new(&key)))).collect(),
             lanes: lanes.clone(),
@@ -60,7 +59,7 @@ impl Receiver {
 
     pub fn status(&mut self) -> Status {
         let mut counters = self.lane.counters();
-        counters.merge(lock(&self.shared.counters).clone());
+        counters.merge(self.shared.counters.lock().clone());
         let (peers, drops) = counters.into_parts();
         let (version, devices) = (String::new(), BTreeMap::new());
         Status { version, pid: 0, peers, drops, devices, paths: None }

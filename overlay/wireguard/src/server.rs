@@ -10,7 +10,7 @@ use std::{
     },
     path::{Path, PathBuf},
     process::ExitCode,
-    sync::{Arc, Mutex, mpsc},
+    sync::{Arc, mpsc},
     thread,
     time::Duration,
 };
@@ -23,12 +23,13 @@ use nix::{
         stat::{Mode, umask},
     },
 };
+use parking_lot::Mutex;
 use weft_os::confine::WIRE;
 
 use crate::{
     engine::Engine,
     message::{self, Call, Request, Response, VERSION},
-    sys::{confine, exit_on_panic, lock, receive_descriptor},
+    sys::{confine, exit_on_panic, receive_descriptor},
 };
 
 pub const SOCKET: &str = "wire.sock";
@@ -169,16 +170,16 @@ fn respond(request: Request, stream: &mut UnixStream, engine: &Mutex<Engine>) ->
         ));
     }
     match request.call {
-        Call::Set(config) => match lock(engine).set(config) {
+        Call::Set(config) => match engine.lock().set(config) {
             Ok(()) => Response::Done,
             Err(error) => Response::Refused(with_causes(&error)),
         },
-        Call::Get => Response::Config(lock(engine).config()),
-        Call::Status => Response::Status(lock(engine).status()),
+        Call::Get => Response::Config(engine.lock().config()),
+        Call::Status => Response::Status(engine.lock().status()),
         Call::Stop => Response::Done,
         Call::Adopt(handover) => message::write(stream, &Response::Done)
             .and_then(|()| receive_descriptor(stream))
-            .and_then(|socket| lock(engine).adopt(socket.into(), &handover))
+            .and_then(|socket| engine.lock().adopt(socket.into(), &handover))
             .map_or_else(|error| Response::Refused(error.to_string()), |()| Response::Done),
     }
 }

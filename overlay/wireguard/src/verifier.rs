@@ -1,15 +1,13 @@
 //! Filters the first messages of handshakes on a separate thread, so that a flood of them does not
 //! delay the lanes.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use boringtun::{
     noise::{Packet, TunnResult, handshake::parse_handshake_anon, rate_limiter::RateLimiter},
     x25519::PublicKey,
 };
+use parking_lot::Mutex;
 
 use crate::{
     Key, Reason,
@@ -19,7 +17,7 @@ use crate::{
         link::Pair,
         order::{Handle, Initiation, Order},
     },
-    sys::{Sending, lock},
+    sys::Sending,
     tables::Tables,
 };
 
@@ -62,19 +60,19 @@ pub struct Shared {
 /// Processes initiations until the queue is closed.
 pub fn run(shared: &Shared) {
     while let Some((initiation, origin)) = shared.queue.next() {
-        let rules = Arc::clone(&lock(&shared.rules));
+        let rules = Arc::clone(&shared.rules.lock());
         if let Err(reason) = check_initiation(initiation, origin, &rules) {
-            lock(&shared.counters).dropped(None, reason);
+            shared.counters.lock().dropped(None, reason);
         }
     }
 }
 
 /// Processes initiations until the queue is empty.
 pub fn drain(shared: &Shared) {
-    let rules = Arc::clone(&lock(&shared.rules));
+    let rules = Arc::clone(&shared.rules.lock());
     while let Some((initiation, origin)) = shared.queue.try_next() {
         if let Err(reason) = check_initiation(initiation, origin, &rules) {
-            lock(&shared.counters).dropped(None, reason);
+            shared.counters.lock().dropped(None, reason);
         }
     }
 }

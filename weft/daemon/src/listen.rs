@@ -5,10 +5,11 @@ use std::{
     collections::BTreeMap,
     io::{self, ErrorKind},
     net::{IpAddr, SocketAddr},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use weft_worker::{host::facts, local::Pending};
 
@@ -24,7 +25,7 @@ pub struct PendingAddresses(Arc<Mutex<BTreeMap<&'static str, Pending>>>);
 impl PendingAddresses {
     /// Returns the pending flags with the reasons.
     pub fn list(&self) -> Vec<Pending> {
-        self.lock().values().cloned().collect()
+        self.0.lock().values().cloned().collect()
     }
 
     pub async fn bind(&self, flag: &'static str, address: SocketAddr) -> TcpListener {
@@ -39,7 +40,7 @@ impl PendingAddresses {
                 }
                 Err(error) => {
                     let pending = pending(flag, address, &error);
-                    let known = self.lock().insert(flag, pending.clone());
+                    let known = self.0.lock().insert(flag, pending.clone());
                     if known.as_ref() != Some(&pending) {
                         pending.log();
                     }
@@ -48,10 +49,6 @@ impl PendingAddresses {
             }
             tokio::time::sleep(RETRY).await;
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<&'static str, Pending>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -63,7 +60,7 @@ struct Entry<'a> {
 
 impl Drop for Entry<'_> {
     fn drop(&mut self) {
-        self.waiting.lock().remove(self.flag);
+        self.waiting.0.lock().remove(self.flag);
     }
 }
 

@@ -7,7 +7,7 @@ mod timings;
 use std::{
     net::SocketAddr,
     sync::{
-        Arc, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     time::SystemTime,
@@ -71,7 +71,7 @@ pub struct Node {
 pub struct Joined {
     member: watch::Sender<Member>,
     /// Held while `member` is changed, which several tasks do.
-    updating: std::sync::Mutex<()>,
+    updating: parking_lot::Mutex<()>,
     pub identity: LiveIdentity,
     /// Random ID of this run.
     boot: String,
@@ -179,7 +179,7 @@ impl Node {
         joined: &Joined,
         change: impl FnOnce(&mut Member),
     ) -> std::io::Result<()> {
-        let _updating = joined.updating.lock().unwrap_or_else(PoisonError::into_inner);
+        let _updating = joined.updating.lock();
         let mut next = joined.member();
         change(&mut next);
         if next != joined.member() {

@@ -4,14 +4,13 @@ use std::{
     collections::{HashMap, hash_map::Entry},
     net::{IpAddr, Ipv6Addr},
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
 };
 
+use parking_lot::Mutex;
 use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
-
-use crate::lock;
 
 /// When half of the connections are in use, a client gets at most one of this many shares. Before,
 /// it is not limited, because it may be a load balancer.
@@ -47,7 +46,7 @@ impl Admission {
             // One machine has a whole /64.
             IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
         };
-        let mut by_client = lock(&self.by_client);
+        let mut by_client = self.by_client.lock();
         let has_share = by_client.get(&client).is_some_and(|held| *held >= self.limit / SHARES);
         if self.open() >= if has_share { self.limit / 2 } else { self.limit } {
             self.refused.fetch_add(1, Relaxed);
@@ -73,7 +72,7 @@ impl Admission {
 
 impl Drop for Ticket {
     fn drop(&mut self) {
-        if let Entry::Occupied(mut held) = lock(&self.admission.by_client).entry(self.client) {
+        if let Entry::Occupied(mut held) = self.admission.by_client.lock().entry(self.client) {
             *held.get_mut() -= 1;
             if *held.get() == 0 {
                 held.remove();

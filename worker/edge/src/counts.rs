@@ -3,17 +3,13 @@
 use std::{
     array,
     collections::{BTreeMap, VecDeque},
-    sync::{
-        Mutex,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
     time::{Duration, Instant},
 };
 
 use http::StatusCode;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-
-use crate::lock;
 
 /// Upper bounds of the times until the head of a response, in milliseconds.
 pub const BUCKETS: [u32; 15] =
@@ -93,7 +89,7 @@ impl Counter {
 
     /// Moves the start of the recent counts forward, if a step has passed.
     pub fn advance(&self) {
-        let mut earlier = lock(&self.earlier);
+        let mut earlier = self.earlier.lock();
         if earlier.front().is_none_or(|(at, _)| at.elapsed() >= STEP) {
             earlier.push_front((Instant::now(), self.total()));
             earlier.truncate(STEPS);
@@ -101,7 +97,7 @@ impl Counter {
     }
 
     pub fn recent(&self) -> (Counts, Duration) {
-        let oldest = lock(&self.earlier).back().copied();
+        let oldest = self.earlier.lock().back().copied();
         oldest.map(|(at, counts)| (self.since(&counts), at.elapsed())).unwrap_or_default()
     }
 }

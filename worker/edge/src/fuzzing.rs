@@ -1,13 +1,7 @@
 //! Entry point for the fuzzer: a client's bytes pass the edge's parser, checks and rewriting, and
 //! then a second parser in the role of the task.
 
-use std::{
-    convert::Infallible,
-    future::poll_fn,
-    net::Ipv4Addr,
-    pin::Pin,
-    sync::{Arc, Mutex},
-};
+use std::{convert::Infallible, future::poll_fn, net::Ipv4Addr, pin::Pin, sync::Arc};
 
 use http::{Request, Response, Version, request::Parts};
 use hyper::{
@@ -15,6 +9,7 @@ use hyper::{
     service::service_fn,
 };
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use tokio::io::{AsyncWriteExt, duplex, split};
 
 use crate::{
@@ -22,7 +17,6 @@ use crate::{
     config::{Config, Route},
     connection::HTTP,
     headers::{self, Origin},
-    lock,
     table::Table,
     upload::Upload,
 };
@@ -50,7 +44,7 @@ pub fn client_sends(bytes: &[u8]) -> usize {
         let serve = async { HTTP.serve_connection(TokioIo::new(edge), service).await };
         let _ = tokio::join!(send, receive, serve);
     });
-    let seen = lock(&seen);
+    let seen = seen.lock();
     assert!(seen.iter().all(|found| found.len() <= 1), "one request became two: {seen:?}");
     seen.iter().flatten().for_each(judge);
     seen.iter().flatten().count()
@@ -78,11 +72,11 @@ async fn relay(mut request: Request<Incoming>, seen: Seen) -> Result<Response<St
     if request.version() == Version::HTTP_2 {
         return Ok(Response::default());
     }
-    let index = lock(&seen).len();
-    lock(&seen).push(Vec::new());
+    let index = seen.lock().len();
+    seen.lock().push(Vec::new());
     let record = service_fn(move |request: Request<Incoming>| {
         let (head, mut body) = request.into_parts();
-        lock(&seen)[index].push(head);
+        seen.lock()[index].push(head);
         async move {
             while let Some(Ok(_)) = poll_fn(|it| Pin::new(&mut body).poll_frame(it)).await {}
             Ok::<_, Infallible>(Response::new(String::new()))

@@ -3,14 +3,15 @@
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},
     net::IpAddr,
-    sync::{Arc, Mutex, atomic::Ordering::Relaxed},
+    sync::{Arc, atomic::Ordering::Relaxed},
     time::{Duration, Instant, SystemTime},
 };
 
 use http::Request;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::{counts::Counter, lock};
+use crate::counts::Counter;
 
 const KEPT: usize = 10_000;
 const METHOD_MAX: usize = 16;
@@ -74,7 +75,7 @@ pub fn line<B>(request: &Request<B>) -> String {
 
 impl Journal {
     pub fn add(&self, mut entry: Entry<Arc<Counter>>) {
-        let mut entries = lock(&self.ended);
+        let mut entries = self.ended.lock();
         // Followers ask for what is after the last time that they have seen.
         if let Some(last) = entries.front() {
             entry.time = entry.time.max(last.time + Duration::from_nanos(1));
@@ -85,7 +86,7 @@ impl Journal {
 
     /// Returns the key for [`Self::end_wait`].
     pub fn begin_wait(&self, entry: Entry<Arc<Counter>>) -> u64 {
-        let mut waiting = lock(&self.waiting);
+        let mut waiting = self.waiting.lock();
         let key = waiting.last_key_value().map_or(0, |(last, _)| last + 1);
         entry.route.waiting.fetch_add(1, Relaxed);
         waiting.insert(key, Wait { since: Instant::now(), entry });
@@ -93,7 +94,7 @@ impl Journal {
     }
 
     pub fn end_wait(&self, key: u64) {
-        if let Some(wait) = lock(&self.waiting).remove(&key) {
+        if let Some(wait) = self.waiting.lock().remove(&key) {
             wait.entry.route.waiting.fetch_sub(1, Relaxed);
         }
     }
@@ -102,11 +103,11 @@ impl Journal {
     pub fn read(&self, wanted: &Selection) -> Vec<Entry> {
         let mut entries = Vec::new();
         if wanted.sample {
-            let waiting = lock(&self.waiting);
+            let waiting = self.waiting.lock();
             entries = wanted
                 .select(waiting.values().map(|wait| (&wait.entry, SLOW + wait.since.elapsed())));
         }
-        let ended = lock(&self.ended);
+        let ended = self.ended.lock();
         let recent = ended.iter().take_while(|entry| Some(entry.time) > wanted.after);
         entries.extend(wanted.select(recent.map(|entry| (entry, entry.duration))));
         entries

@@ -52,18 +52,9 @@ pub use options::{Limits, Options, VERB};
 pub use probe::Probe;
 pub use process::{main, main_with};
 
-use std::{
-    fmt::Display,
-    io,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::{fmt::Display, io};
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
-
-/// Ignores poisoning, so that a panic in one request does not fail all later ones.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 fn failed<E: Into<io::Error>>(what: impl Display) -> impl FnOnce(E) -> io::Error {
     move |error| io::Error::other(format!("failed to {what}: {}", error.into()))

@@ -3,13 +3,14 @@
 use std::{
     io::ErrorKind,
     net::SocketAddr,
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
+use parking_lot::Mutex;
 use tokio::{net::TcpStream, task::JoinSet, time::timeout};
 
-use crate::{lock, table::Table, upstream::CONNECT_WITHIN};
+use crate::{table::Table, upstream::CONNECT_WITHIN};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Most tasks that one round asks.
@@ -28,7 +29,7 @@ struct Rounds {
 impl Reach {
     /// Returns whether no task has answered in the last round, and begins the next one.
     pub fn is_cut_off(&self, table: &Table) -> bool {
-        let mut rounds = lock(&self.0);
+        let mut rounds = self.0.lock();
         if !rounds.is_running && rounds.ended.is_none_or(|ended| ended.elapsed() >= INTERVAL) {
             rounds.is_running = true;
             let tasks = Vec::from_iter(table.tasks().map(|task| task.address).take(SAMPLE));
@@ -36,7 +37,7 @@ impl Reach {
             tokio::spawn(async move {
                 let is_cut_off = !tasks.is_empty() && !any_answers(tasks).await;
                 let ended = Some(Instant::now());
-                *lock(&rounds) = Rounds { is_cut_off, is_running: false, ended };
+                *rounds.lock() = Rounds { is_cut_off, is_running: false, ended };
             });
         }
         rounds.is_cut_off

@@ -3,7 +3,7 @@
 use std::{
     error::Error,
     net::SocketAddr,
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -13,12 +13,12 @@ use hyper::{
     client::conn::{http1, http2},
 };
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use parking_lot::Mutex;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{net::TcpStream, time::timeout};
 
 use crate::{
-    BoxError, headers::MAX_HEAD, lock, refusal::Refusal, task_stream::TaskStream, threads,
-    upload::Upload,
+    BoxError, headers::MAX_HEAD, refusal::Refusal, task_stream::TaskStream, threads, upload::Upload,
 };
 
 /// A request fails if it crosses the task's closing of an idle connection. So this is shorter than
@@ -67,16 +67,16 @@ impl Task {
     }
 
     pub fn is_avoided(&self) -> bool {
-        lock(&self.pool).failed.is_some_and(|failed| failed.elapsed() < AVOID_FOR)
+        self.pool.lock().failed.is_some_and(|failed| failed.elapsed() < AVOID_FOR)
     }
 
     /// Keeps no idle connection from now on, because the task is stopped when it has none.
     pub fn drain(&self) {
-        *lock(&self.pool) = Pool { draining: true, ..Pool::default() };
+        *self.pool.lock() = Pool { draining: true, ..Pool::default() };
     }
 
     pub fn close_idle(&self) {
-        let mut pool = lock(&self.pool);
+        let mut pool = self.pool.lock();
         for idle in &mut pool.idle {
             idle.retain(|(_, used)| used.elapsed() < KEEP_IDLE);
         }
@@ -121,7 +121,7 @@ impl Task {
     }
 
     fn take(&self, version: Version) -> Option<Connection> {
-        let mut pool = lock(&self.pool);
+        let mut pool = self.pool.lock();
         if version != Version::HTTP_2 {
             // A server may take one connection at a time, so that of another thread comes before a new one.
             let is_fresh = |(_, used): &mut (_, Instant)| used.elapsed() < KEEP_IDLE;
@@ -139,7 +139,7 @@ impl Task {
 
     async fn open(&self, version: Version) -> Option<Connection> {
         let connection = connect(self.address, version).await.ok();
-        let mut pool = lock(&self.pool);
+        let mut pool = self.pool.lock();
         pool.failed = connection.is_none().then(Instant::now);
         let connection = connection.filter(|_| !pool.draining)?;
         if let Connection::Http2(sender) = &connection {
@@ -149,7 +149,7 @@ impl Task {
     }
 
     fn put(&self, sender: http1::SendRequest<Upload>, home: usize) {
-        let mut pool = lock(&self.pool);
+        let mut pool = self.pool.lock();
         if !pool.draining {
             pool.idle[home].push((sender, Instant::now()));
         }

@@ -8,10 +8,10 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::sync::{Mutex, PoisonError};
 
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
 use nix::sys::statfs::{PROC_SUPER_MAGIC, fstatfs};
+use parking_lot::Mutex;
 use weft_model::spec::{APPARMOR_OF_DOCKER, APPARMOR_UNCONFINED, ContainerSpec, Field, Invalid};
 
 use super::capabilities::{self, DeviceGuard};
@@ -49,7 +49,7 @@ impl AppArmor {
         if !fs::read(ENABLED).is_ok_and(|flag| flag.starts_with(b"Y")) {
             return Self::Off;
         }
-        let mut last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = LAST.lock();
         let is_current = match &*last {
             Some(Self::Ready) => [DEFAULT, RELAXED].into_iter().all(|name| !is_missing(name)),
             Some(Self::Refused(_)) => true,

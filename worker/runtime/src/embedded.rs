@@ -8,10 +8,11 @@ use std::fs;
 use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::{OwnedMutexGuard, broadcast, watch};
 use tokio::task::AbortHandle;
 
@@ -80,7 +81,7 @@ struct Inner {
 
 impl Drop for Inner {
     fn drop(&mut self) {
-        let watchers = self.watchers.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let watchers = self.watchers.get_mut();
         watchers.values().for_each(AbortHandle::abort);
     }
 }
@@ -157,7 +158,7 @@ impl Embedded {
 
     /// Reports the end of a container, once.
     fn watch(&self, id: &ContainerId, mut shim: Shim) {
-        let mut watchers = self.inner.watchers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut watchers = self.inner.watchers.lock();
         let Entry::Vacant(free) = watchers.entry(id.clone()) else { return };
         let ended = self.inner.ended.clone();
         let (id, layout) = (id.clone(), self.layout(id));
@@ -180,7 +181,7 @@ impl Embedded {
     /// Resolves when the present run of a container writes no more output. It waits through the
     /// container's watcher, because a shim serves only a few connections at once.
     fn end_of_run(&self, id: &ContainerId) -> impl Future<Output = ()> + Send + use<> {
-        let watchers = self.inner.watchers.lock().unwrap_or_else(PoisonError::into_inner);
+        let watchers = self.inner.watchers.lock();
         let (watcher, me, id) = (watchers.get(id).cloned(), self.clone(), id.clone());
         async move {
             let patience = if watcher.is_some() { RELEASE_TIME } else { Duration::MAX };
@@ -193,7 +194,7 @@ impl Embedded {
     }
 
     fn is_watched(&self, id: &ContainerId) -> bool {
-        self.inner.watchers.lock().unwrap_or_else(PoisonError::into_inner).contains_key(id)
+        self.inner.watchers.lock().contains_key(id)
     }
 
     /// Restores the limits of a container that an earlier daemon started, and ends its suspension.
@@ -205,7 +206,7 @@ impl Embedded {
     }
 
     fn unwatch(&self, id: &ContainerId) {
-        let mut watchers = self.inner.watchers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut watchers = self.inner.watchers.lock();
         if let Some(old) = watchers.remove(id) {
             old.abort();
         }

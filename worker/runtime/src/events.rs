@@ -3,9 +3,10 @@
 //! Like the log, they belong to the process: any part publishes them, and nothing depends on them.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock};
 use std::time::SystemTime;
 
+use parking_lot::Mutex;
 use tokio::sync::broadcast;
 use weft_model::spec::ContainerSpec;
 use weft_proto::v1::Event;
@@ -40,7 +41,7 @@ pub fn container(
 
 /// Publishes an event whose scope is `local` or `swarm`.
 pub fn publish_in(scope: &str, kind: &str, action: &str, id: String, attributes: &[(&str, &str)]) {
-    let mut past = PAST.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut past = PAST.lock();
     let event = Arc::new(Event {
         time: Some(SystemTime::now().into()),
         r#type: kind.to_owned(),
@@ -59,6 +60,6 @@ pub fn publish_in(scope: &str, kind: &str, action: &str, id: String, attributes:
 
 /// Returns the past events, and a receiver for exactly the later ones.
 pub fn subscribe() -> (VecDeque<Arc<Event>>, broadcast::Receiver<Arc<Event>>) {
-    let past = PAST.lock().unwrap_or_else(PoisonError::into_inner);
+    let past = PAST.lock();
     (past.clone(), LIVE.subscribe())
 }

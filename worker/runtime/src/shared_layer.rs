@@ -9,8 +9,9 @@ use std::{
     io,
     os::unix::fs::{DirBuilderExt as _, symlink},
     path::{Path, PathBuf},
-    sync::{Mutex, PoisonError},
 };
+
+use parking_lot::Mutex;
 
 use crate::{
     ContainerId, Error,
@@ -33,7 +34,7 @@ pub(crate) fn path(layout: &Layout) -> Option<PathBuf> {
 
 /// Gives a new container the layer of `first`, which may still be mounted.
 pub(crate) fn join(layout: &Layout, first: &ContainerId) -> Result<(), Error> {
-    let _links = LINKS.lock().unwrap_or_else(PoisonError::into_inner);
+    let _links = LINKS.lock();
     let directory = layout.node_state().join(DIRECTORY);
     let layer = directory.join(first.as_str());
     let join = || {
@@ -64,7 +65,7 @@ fn link(layout: &Layout, first: &ContainerId) -> io::Result<()> {
 
 /// Ends the use by a container that is being removed. The last one takes the layer into its directory.
 pub(crate) fn leave(layout: &Layout) -> Result<(), Error> {
-    let _links = LINKS.lock().unwrap_or_else(PoisonError::into_inner);
+    let _links = LINKS.lock();
     let Some(layer) = path(layout) else { return Ok(()) };
     if other_users(layout)?.is_empty() {
         fs::rename(&layer, layout.state.join("unused-layer"))

@@ -9,16 +9,16 @@ use std::{
     borrow::Cow,
     fs, io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex},
+    sync::Arc,
 };
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use weft_identity::Cipher;
 use weft_model::{Assignments, Change, assignments::Item};
 use weft_proto::file;
 
 use self::environments::Environments;
-use crate::mutex::lock;
 
 /// Name of the file. A new version is written to a second file and renamed, so that a crash leaves
 /// either the old or the new one.
@@ -80,7 +80,7 @@ impl Cache {
     /// Keeps the variables of tasks in a run directory.
     #[must_use]
     pub fn with_run_dir(self, run_dir: Option<&Path>) -> Self {
-        *lock(&self.environments) = run_dir.map(Environments::open);
+        *self.environments.lock() = run_dir.map(Environments::open);
         self
     }
 
@@ -96,7 +96,7 @@ impl Cache {
                 assignments.take(saved.changes, saved.revision);
             }
         }
-        if let Some(environments) = lock(&self.environments).as_ref() {
+        if let Some(environments) = self.environments.lock().as_ref() {
             environments.restore(&mut assignments);
         }
         Some(assignments)
@@ -124,7 +124,7 @@ impl Cache {
     /// If the disk fails; the previous assignments are then kept.
     pub fn save(&self, assignments: &Assignments) -> Result<(), CacheError> {
         file::blocking(|| {
-            let mut revision = lock(&self.revision);
+            let mut revision = self.revision.lock();
             *revision = Some(assignments.revision);
             self.save_any(assignments)
         })
@@ -132,7 +132,7 @@ impl Cache {
 
     /// Like [`Self::save`], but does nothing if another revision has been saved meanwhile.
     pub fn amend(&self, assignments: &Assignments) -> Result<(), CacheError> {
-        let revision = file::blocking(|| lock(&self.revision));
+        let revision = file::blocking(|| self.revision.lock());
         match revision.is_none_or(|saved| saved == assignments.revision) {
             true => self.save_any(assignments),
             false => Ok(()),
@@ -141,7 +141,7 @@ impl Cache {
 
     fn save_any(&self, assignments: &Assignments) -> Result<(), CacheError> {
         let failed = |source| CacheError { path: self.directory.join(FILE), source };
-        let (kept, mut environments) = (without_secrets(assignments), lock(&self.environments));
+        let (kept, mut environments) = (without_secrets(assignments), self.environments.lock());
         let Some(environments) = environments.as_mut() else {
             return self.save_all_or_changes(kept).map_err(failed);
         };
@@ -152,7 +152,7 @@ impl Cache {
     }
 
     fn save_all_or_changes(&self, assignments: Cow<'_, Assignments>) -> io::Result<()> {
-        let mut base = lock(&self.base);
+        let mut base = self.base.lock();
         if let Some(base) = base.as_mut().filter(|_| self.directory.join(FILE).exists()) {
             let body = encode(&base.changes_to(&assignments))?;
             if let Some(left) = base.budget.checked_sub(body.len()) {
@@ -186,7 +186,7 @@ impl Cache {
     /// # Errors
     /// If the disk fails; the previous file is then kept.
     pub fn encrypt(&self) -> io::Result<()> {
-        let mut base = lock(&self.base);
+        let mut base = self.base.lock();
         // If this fails, the next save replaces both files.
         *base = None;
         [FILE, CHANGES_FILE].into_iter().try_for_each(|name| {
@@ -198,10 +198,10 @@ impl Cache {
 
     /// Deletes the assignments after the node has left its cluster.
     pub fn erase(&self) {
-        if let Some(environments) = lock(&self.environments).as_mut() {
+        if let Some(environments) = self.environments.lock().as_mut() {
             environments.keep_for(&Assignments::default());
         }
-        let mut base = lock(&self.base);
+        let mut base = self.base.lock();
         *base = None;
         self.remove(FILE);
         self.remove(CHANGES_FILE);

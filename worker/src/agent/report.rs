@@ -1,11 +1,10 @@
 //! Reports about this node's tasks that the managers have not confirmed yet.
 
-use std::{collections::BTreeMap, sync::Mutex};
+use std::collections::BTreeMap;
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use weft_model::{TaskId, TaskState, command::TaskReport};
-
-use crate::mutex::lock;
 
 /// Maximum length of a text in characters, as in the state. An error may quote a whole argument.
 const TEXT_MAX: usize = 1_000;
@@ -35,7 +34,7 @@ impl ReportQueue {
         for text in [&mut report.message, &mut report.error] {
             *text = text.chars().take(TEXT_MAX).collect();
         }
-        let mut queue = lock(&self.queue);
+        let mut queue = self.queue.lock();
         queue.next += 1;
         let number = queue.next;
         queue.reports.insert(report.task, Entry { number, report });
@@ -45,12 +44,12 @@ impl ReportQueue {
 
     /// Removes a task that is no longer assigned to this node.
     pub fn forget(&self, task: TaskId) {
-        lock(&self.queue).reports.remove(&task);
+        self.queue.lock().reports.remove(&task);
     }
 
     /// Returns the reports after number `after`, and the number of the newest.
     pub fn since(&self, after: u64) -> (Vec<TaskReport>, u64) {
-        let queue = lock(&self.queue);
+        let queue = self.queue.lock();
         let mut newer: Vec<_> =
             queue.reports.values().filter(|entry| entry.number > after).cloned().collect();
         newer.sort_by_key(|entry| entry.number);

@@ -4,9 +4,10 @@ use std::{
     any::type_name,
     collections::VecDeque,
     hash::{DefaultHasher, Hash as _, Hasher as _},
-    sync::{Arc, Mutex},
+    sync::Arc,
 };
 
+use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use tonic::Status;
 use weft_model::Rejected;
@@ -55,7 +56,7 @@ impl RetryCache {
         let mut hasher = DefaultHasher::new();
         (type_name::<Q>(), request.encode_to_vec()).hash(&mut hasher);
         let digest = hasher.finish();
-        let mut answers = self.0.lock().expect("not poisoned");
+        let mut answers = self.0.lock();
         if let Some(known) = answers.iter().find(|known| known.id == id) {
             let same = known.digest == digest;
             return same

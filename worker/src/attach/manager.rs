@@ -2,10 +2,11 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use rand::RngExt as _;
 use tokio::{sync::watch, time::timeout};
 use tonic::Code;
@@ -22,7 +23,6 @@ use super::{
 };
 use crate::cluster::{Assigned, LeaderRequest, Source};
 use crate::host::netns::{Identity, RouteOwner};
-use crate::mutex::lock;
 use crate::{containers::context::Context, network::desired::AssignmentIndex};
 
 /// How long the managers and the kernel may take until an attachment is ready.
@@ -116,8 +116,8 @@ impl AttachmentManager {
         self.context.assigned.clone()
     }
 
-    pub(super) fn calls(&self) -> std::sync::MutexGuard<'_, BTreeSet<AttachmentId>> {
-        lock(&self.calls)
+    pub(super) fn calls(&self) -> parking_lot::MutexGuard<'_, BTreeSet<AttachmentId>> {
+        self.calls.lock()
     }
 
     /// Attaches a namespace to a network and returns when its name resolves. A retry with the same

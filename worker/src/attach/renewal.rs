@@ -9,14 +9,13 @@ use weft_proto::v1::AttachForeignRequest;
 use super::{AttachmentManager, Progress, claims::Claim, driver::REQUEST_DEADLINE};
 use crate::{
     cluster::{Assigned, LeaderRequest, Source},
-    mutex::lock,
     network::desired::AssignmentIndex,
 };
 
 impl AttachmentManager {
     /// Whether the attachment is assigned, or this node still asks for it.
     pub(super) fn is_claimed(&self, id: AttachmentId) -> bool {
-        lock(&self.claims).contains_key(&id)
+        self.claims.lock().contains_key(&id)
     }
 
     /// Notes the attachments that are assigned, and asks for those that are missing. Returns whether
@@ -31,12 +30,12 @@ impl AttachmentManager {
                 self.ask_again(id, claim.request).await;
             }
         }
-        !lock(&self.claims).is_empty()
+        !self.claims.lock().is_empty()
     }
 
     /// Returns the claims that the assignments do not meet.
     fn note_claims(&self, indexed: &AssignmentIndex<'_>) -> Vec<(AttachmentId, Claim)> {
-        let mut claims = lock(&self.claims);
+        let mut claims = self.claims.lock();
         // A node that leaves its cluster has no item.
         if indexed.node.is_none() {
             claims.clear();
@@ -82,7 +81,7 @@ impl AttachmentManager {
             Err(status) if matches!(status.code(), Code::NotFound | Code::PermissionDenied) => {
                 let reason = status.message();
                 tracing::warn!(name, reason, "the managers have lost an attachment for good");
-                lock(&self.claims).remove(&id);
+                self.claims.lock().remove(&id);
             }
             // What has its name or address in the backup is released when its node reports.
             Err(status) => {

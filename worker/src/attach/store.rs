@@ -13,7 +13,6 @@ use weft_model::AttachmentId;
 
 use super::Device;
 use crate::host::netns::{Identity, RouteOwner};
-use crate::mutex::lock;
 use weft_proto::file;
 
 /// File with all attachments. A new version is written to a second file and renamed.
@@ -81,7 +80,7 @@ pub struct AttachmentStore {
     path: PathBuf,
     intents: watch::Sender<Intents>,
     /// Held while the file is written, so that its contents match the published ones.
-    writing: std::sync::Mutex<()>,
+    writing: parking_lot::Mutex<()>,
 }
 
 impl AttachmentStore {
@@ -99,7 +98,11 @@ impl AttachmentStore {
         let intents =
             intents.map_err(|source| AttachmentStoreError { path: path.clone(), source })?;
         let by_id = intents.into_iter().map(|intent| (intent.id, intent)).collect();
-        Ok(Self { path, intents: watch::Sender::new(by_id), writing: std::sync::Mutex::default() })
+        Ok(Self {
+            path,
+            intents: watch::Sender::new(by_id),
+            writing: parking_lot::Mutex::default(),
+        })
     }
 
     pub fn read(&self) -> watch::Receiver<Intents> {
@@ -134,7 +137,7 @@ impl AttachmentStore {
         change: impl FnOnce(&mut Intents) -> Result<T, E>,
     ) -> Result<T, E> {
         // The file is consistent even after a panic.
-        let _writing = lock(&self.writing);
+        let _writing = self.writing.lock();
         let mut next = self.intents.borrow().clone();
         let answer = change(&mut next)?;
         if next != *self.intents.borrow() {

@@ -2,10 +2,11 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::{Duration, SystemTime},
 };
 
+use parking_lot::Mutex;
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _},
     sync::watch,
@@ -21,8 +22,6 @@ use weft_proto::vital;
 use weft_worker_runtime::{
     ContainerId, EXIT_NOT_STARTED, Error, ExecConfig, ExecIo, Runtime, Terminal,
 };
-
-use crate::mutex::lock;
 
 /// Number of probes that are kept (Docker's).
 pub const PROBES_KEPT: usize = 5;
@@ -72,16 +71,16 @@ pub struct HealthRegistry(Mutex<BTreeMap<TaskId, Health>>);
 
 impl HealthRegistry {
     pub fn note(&self, task: TaskId, health: Health) {
-        lock(&self.0).insert(task, health);
+        self.0.lock().insert(task, health);
     }
 
     /// Removes a container that has ended.
     pub fn forget(&self, task: TaskId) {
-        lock(&self.0).remove(&task);
+        self.0.lock().remove(&task);
     }
 
     pub fn of(&self, task: TaskId) -> Option<Health> {
-        lock(&self.0).get(&task).cloned()
+        self.0.lock().get(&task).cloned()
     }
 }
 

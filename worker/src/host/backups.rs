@@ -1,14 +1,13 @@
 //! The times of the backups that this node has made.
 
-use std::{collections::BTreeMap, fs, io, path::Path, sync::Mutex, time::SystemTime};
+use std::{collections::BTreeMap, fs, io, path::Path, time::SystemTime};
 
+use parking_lot::Mutex;
 use weft_model::{
     Time,
     object::{NodeHealth, NodeVolumes},
 };
 use weft_proto::convert::value;
-
-use crate::mutex::lock;
 
 const FILE: &str = "backups.json";
 const DAY_MILLIS: u64 = 24 * 3600 * 1000;
@@ -23,7 +22,7 @@ pub fn read(state_dir: &Path) -> BTreeMap<String, Vec<Time>> {
 
 /// Records a backup, in place of an earlier one of the same day. A failure does not fail the backup.
 pub fn record(state_dir: &Path, name: &str) {
-    let _writing = lock(&WRITING);
+    let _writing = WRITING.lock();
     let now = value::time(&SystemTime::now().into());
     let mut all = read(state_dir);
     let times = all.entry(name.to_owned()).or_default();

@@ -3,14 +3,12 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Mutex,
     thread,
     time::{Duration, Instant},
 };
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
-
-use crate::mutex::lock;
 
 pub(crate) struct Readings<K, V>(Mutex<BTreeMap<K, Reading<V>>>);
 
@@ -26,7 +24,7 @@ impl<K: Clone + Ord + Send + 'static, V: Clone + Send + Sync + 'static> Readings
         keys: &BTreeSet<K>,
         read: impl Fn(&K) -> Option<V> + Copy + Send + 'static,
     ) -> BTreeMap<K, V> {
-        let mut readings = lock(&self.0);
+        let mut readings = self.0.lock();
         readings.retain(|key, _| keys.contains(key));
         let advance = |key: &K| {
             // The result is final only if it is taken after this.
@@ -43,13 +41,13 @@ impl<K: Clone + Ord + Send + 'static, V: Clone + Send + Sync + 'static> Readings
     /// Returns the keys that have been read for longer than `patience`.
     pub(crate) fn overdue(&self, patience: Duration) -> Vec<K> {
         let is_overdue = |it: &Reading<V>| it.is_pending() && it.began.elapsed() > patience;
-        lock(&self.0).iter().filter(|(_, it)| is_overdue(it)).map(|(key, _)| key.clone()).collect()
+        self.0.lock().iter().filter(|(_, it)| is_overdue(it)).map(|(key, _)| key.clone()).collect()
     }
 
     /// Waits for the reading of a key that is under way, or else for a new one. Cancel-safe.
     pub(crate) async fn wait(&self, key: K, read: fn(&K) -> Option<V>) -> Option<V> {
         let mut result = {
-            let mut readings = lock(&self.0);
+            let mut readings = self.0.lock();
             readings.retain(|_, reading| reading.is_pending());
             let start = || Reading::start(key.clone(), None, read);
             readings.entry(key.clone()).or_insert_with(start).result.clone()

@@ -4,12 +4,12 @@ use std::{
     fs,
     io::ErrorKind,
     path::{Path, PathBuf},
-    sync::Mutex,
     thread::{self, JoinHandle},
     time::{Duration, Instant},
 };
 
 use nix::sys::statvfs::statvfs;
+use parking_lot::Mutex;
 use weft_model::object::Shortage;
 use weft_proto::disk::DiskUse;
 
@@ -45,7 +45,7 @@ pub fn start_error(directory: &Path) -> Option<String> {
 /// Returns whether the disk of the state directory has been blocking writers for long. Call it regularly.
 pub fn is_stalled(state_dir: &Path) -> bool {
     static ATTEMPT: Mutex<Option<(Instant, JoinHandle<()>)>> = Mutex::new(None);
-    let mut attempt = crate::mutex::lock(&ATTEMPT);
+    let mut attempt = ATTEMPT.lock();
     if attempt.as_ref().is_none_or(|(_, thread)| thread.is_finished()) {
         // The removal of a missing file waits as a write does, and wears no disk.
         let missing = state_dir.join("missing");

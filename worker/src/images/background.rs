@@ -1,12 +1,12 @@
 //! Threads with a low priority, started with the first work.
 
 use std::io;
-use std::sync::Mutex;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::runtime::{Builder, Handle, Runtime};
 
-use super::{Error, lock};
+use super::Error;
 
 /// Priority of the threads, as for nice(1).
 const NICE: libc::c_int = 10;
@@ -18,7 +18,7 @@ pub(super) struct Background(Mutex<Option<Runtime>>);
 
 impl Background {
     pub(super) fn handle(&self) -> Result<Handle, Error> {
-        let mut runtime = lock(&self.0);
+        let mut runtime = self.0.lock();
         if let Some(runtime) = &*runtime {
             return Ok(runtime.handle().clone());
         }
@@ -36,7 +36,7 @@ impl Background {
 
 impl Drop for Background {
     fn drop(&mut self) {
-        if let Some(runtime) = lock(&self.0).take() {
+        if let Some(runtime) = self.0.lock().take() {
             // Waiting is not possible on an asynchronous thread.
             runtime.shutdown_background();
         }

@@ -22,8 +22,9 @@ mod sources;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::{Notify, RwLock, RwLockWriteGuard};
 use weft_image::archive::LayoutPath;
 use weft_image::auth::Credentials;
@@ -45,8 +46,6 @@ pub use push::{PushHandle, PushUpdate};
 pub use weft_image::registry::Settings;
 
 use background::Background;
-
-use crate::mutex::lock;
 
 const DIRECTORY: &str = "images";
 
@@ -87,14 +86,14 @@ pub struct Reserved {
 
 impl Reserved {
     fn new(id: Digest, all: &Arc<Mutex<BTreeMap<Digest, usize>>>) -> Self {
-        *lock(all).entry(id).or_default() += 1;
+        *all.lock().entry(id).or_default() += 1;
         Self { id, all: Arc::clone(all) }
     }
 }
 
 impl Drop for Reserved {
     fn drop(&mut self) {
-        let mut all = lock(&self.all);
+        let mut all = self.all.lock();
         if let Some(count) = all.get_mut(&self.id) {
             *count -= 1;
             if *count == 0 {
@@ -204,7 +203,7 @@ impl Images {
     pub async fn remove(&self) -> Removal<'_> {
         let _exclusive = self.removal.write().await;
         // Before the caller lists the containers: one that is stored meanwhile drops its reservation.
-        let reserved = lock(&self.reserved).keys().copied().collect();
+        let reserved = self.reserved.lock().keys().copied().collect();
         Removal { images: self, reserved, _exclusive }
     }
 
@@ -231,11 +230,11 @@ impl Images {
 
     /// Sets the cluster whose nodes share images; `None` when the node has left.
     pub(crate) fn set_cluster(&self, cluster: Option<Cluster>) {
-        *lock(&self.cluster) = cluster.map(Arc::new);
+        *self.cluster.lock() = cluster.map(Arc::new);
     }
 
     fn cluster(&self) -> Option<Arc<Cluster>> {
-        lock(&self.cluster).clone()
+        self.cluster.lock().clone()
     }
 
     pub(crate) fn node_id(&self) -> Option<String> {

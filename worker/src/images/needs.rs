@@ -12,7 +12,7 @@ use weft_image::{
 };
 use weft_proto::v1;
 
-use super::{Error, Images, Reserved, lock};
+use super::{Error, Images, Reserved};
 use crate::cluster::Source;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
@@ -88,7 +88,7 @@ impl Images {
 
     /// Returns whether other nodes must not rely on this node's copy of an image.
     pub(crate) fn is_leaving(&self, id: &Digest) -> bool {
-        lock(&self.leaving).contains_key(id)
+        self.leaving.lock().contains_key(id)
     }
 }
 

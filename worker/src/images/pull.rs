@@ -1,8 +1,9 @@
 //! Pulls. All who ask for the same image at the same time share one, and see its progress.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use weft_image::{
     auth::Credentials,
@@ -12,7 +13,7 @@ use weft_image::{
     pull::{self, LayerEvent, LayerState, Pulled},
 };
 
-use super::{Error, Images, lock};
+use super::{Error, Images};
 
 #[derive(Clone, Default)]
 pub(super) struct Pulls(Arc<Mutex<Vec<Running>>>);
@@ -124,7 +125,7 @@ impl Images {
         F: Future<Output = Result<Pulled, Error>> + Send + 'static,
     {
         let background = self.background.handle()?;
-        let mut running = lock(&self.pulls.0);
+        let mut running = self.pulls.0.lock();
         if let Some(pull) = running.iter().find(|pull| pull.subject == subject) {
             return Ok(PullHandle { progress: pull.progress.subscribe(), seen: Vec::new() });
         }
@@ -153,7 +154,7 @@ impl Images {
 
     /// Returns the progress of a pinned image while it is pulled.
     pub(crate) fn progress(&self, id: Digest) -> Option<Progress> {
-        let running = lock(&self.pulls.0);
+        let running = self.pulls.0.lock();
         let pull = running.iter().find(|pull| pull.subject == Subject::Id(id))?;
         Some(pull.progress.borrow().clone())
     }
@@ -161,12 +162,12 @@ impl Images {
 
 impl Pulls {
     fn forget(&self, progress: &Arc<watch::Sender<Progress>>) {
-        lock(&self.0).retain(|pull| !Arc::ptr_eq(&pull.progress, progress));
+        self.0.lock().retain(|pull| !Arc::ptr_eq(&pull.progress, progress));
     }
 
     /// Removes a pull that nobody waits for. Returns false if another caller has joined it.
     fn forget_unwatched(&self, progress: &Arc<watch::Sender<Progress>>) -> bool {
-        let mut running = lock(&self.0);
+        let mut running = self.0.lock();
         let unwatched = progress.receiver_count() == 0;
         if unwatched {
             running.retain(|pull| !Arc::ptr_eq(&pull.progress, progress));

@@ -1,15 +1,11 @@
 //! Space on the disk of the state directory that images may not take.
 
-use std::{
-    os::unix::fs::MetadataExt as _,
-    path::Path,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{os::unix::fs::MetadataExt as _, path::Path, sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use weft_image::store::Store;
 
-use super::{Cluster, Error, lock};
+use super::{Cluster, Error};
 
 /// Room for assignments, the node's log and the state of containers.
 const OF_NODE: u64 = 8 << 20;
@@ -24,7 +20,7 @@ pub(super) fn of(
 ) -> impl Fn() -> u64 + use<> {
     let device = |path: &Path| path.metadata().ok().map(|meta| meta.dev());
     let is_shared = device(state_dir) == device(images);
-    move || match &*lock(&cluster) {
+    move || match &*cluster.lock() {
         _ if !is_shared => 0,
         Some(cluster) if cluster.is_manager() => OF_MANAGER,
         Some(_) | None => OF_NODE,

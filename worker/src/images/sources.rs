@@ -1,13 +1,11 @@
 //! Sources of a pinned image. Each blob comes from the first that has it: the nodes that got a
 //! task with the image earlier, any other node, the registry.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, Mutex},
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use bytes::Bytes;
 use futures::TryStreamExt as _;
+use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use weft_image::{
     auth::Credentials,
@@ -23,7 +21,7 @@ use weft_model::Task;
 use super::{
     Error, Images,
     cluster::{Cluster, Peer},
-    credentials_of, lock,
+    credentials_of,
 };
 
 pub(super) struct Sources<'a> {
@@ -132,7 +130,7 @@ impl<'a> Sources<'a> {
     }
 
     async fn next_peer<'b>(&'b self, wanted: &'b Wanted, blob: Digest) -> Option<&'b Peer> {
-        let works = |peer: &Peer| !lock(&self.failed).contains(&peer.address);
+        let works = |peer: &Peer| !self.failed.lock().contains(&peer.address);
         if let Some(peer) = self.ancestors.iter().find(|peer| works(peer)) {
             return Some(peer);
         }
@@ -149,7 +147,7 @@ impl<'a> Sources<'a> {
 
     fn give_up(&self, peer: &Peer, error: &Error) {
         tracing::info!(image = self.image, node = peer.address, %error, "failed to copy an image from a node");
-        lock(&self.failed).insert(peer.address.clone());
+        self.failed.lock().insert(peer.address.clone());
     }
 
     /// Reads the manifest from the registry, once.

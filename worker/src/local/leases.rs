@@ -6,10 +6,11 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use weft_model::{
     AttachmentId, Container, Network, NetworkId, Rejected,
     object::{Endpoint, Wanted},
@@ -18,7 +19,6 @@ use weft_proto::v1::{AttachForeignRequest, EndpointSpec};
 
 use super::named::{ambiguous, is_exact_match, prefers_local};
 use super::{LocalEngine, error::CallError, live::Activity};
-use crate::mutex::lock;
 use crate::{attach::Containers, cluster::LeaderRequest, network::desired::AssignmentIndex};
 
 /// How long the managers may take to assign addresses.
@@ -36,14 +36,14 @@ pub struct Leased<'a> {
 impl Drop for Leased<'_> {
     fn drop(&mut self) {
         // The state now lists their containers.
-        lock(&self.local.leases).retain(|id| !self.of.values().any(|own| own == id));
+        self.local.leases.lock().retain(|id| !self.of.values().any(|own| own == id));
     }
 }
 
 impl Containers for LocalEngine {
     fn holds(&self, id: AttachmentId) -> bool {
         // Checks the state last: a lease ends only when the container is in the state.
-        let is_leased = lock(&self.leases).contains(&id);
+        let is_leased = self.leases.lock().contains(&id);
         is_leased
             || self.state().containers().any(|it| it.endpoints.iter().any(|e| e.attachment == id))
     }
@@ -123,7 +123,7 @@ impl LocalEngine {
             return Ok(Some((network, attachment)));
         }
         self.detach(attachment).await;
-        lock(&self.leases).remove(&attachment);
+        self.leases.lock().remove(&attachment);
         let own = own?;
         let several = [(own.id, own.spec.name.as_str()), (network, shared.as_str())];
         Err(ambiguous(word, &several).into())
@@ -149,7 +149,7 @@ impl LocalEngine {
             service: String::new(),
             addresses: endpoint.addresses.clone(),
         };
-        lock(&self.leases).insert(attachment);
+        self.leases.lock().insert(attachment);
         let asked = self.backend.ask(&LeaderRequest::Attach(request)).await;
         let known = match asked {
             Ok(()) => self.assigned_network(attachment).await,
@@ -157,7 +157,7 @@ impl LocalEngine {
         };
         if known.is_err() {
             // If the managers have created it anyway, the attachment manager releases it.
-            lock(&self.leases).remove(&attachment);
+            self.leases.lock().remove(&attachment);
         }
         known.map(|network| (network, attachment))
     }

@@ -2,16 +2,16 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::{Duration, SystemTime},
 };
 
+use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 use weft_model::ContainerId;
 use weft_worker_runtime::{AttachConfig, AttachSession, Error};
 
 use crate::containers::health::Health;
-use crate::mutex::lock;
 
 /// Activity of a container, as its owner sees it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -102,22 +102,22 @@ impl ContainerHandle {
     }
 
     pub fn set_stop_options(&self, options: StopOptions) {
-        *lock(&self.stop_options) = options;
+        *self.stop_options.lock() = options;
     }
 
     /// Returns and resets the options for this stop.
     pub fn take_stop_options(&self) -> StopOptions {
-        std::mem::take(&mut *lock(&self.stop_options))
+        std::mem::take(&mut *self.stop_options.lock())
     }
 
     /// Queues a client for the next start.
     pub fn attach(&self, attaching: Attaching) {
-        lock(&self.attaching).push(attaching);
+        self.attaching.lock().push(attaching);
     }
 
     /// Returns and removes the queued clients.
     pub fn take_attaching(&self) -> Vec<Attaching> {
-        std::mem::take(&mut *lock(&self.attaching))
+        std::mem::take(&mut *self.attaching.lock())
     }
 }
 
@@ -129,18 +129,19 @@ pub struct Table {
 impl Table {
     /// Returns the handle of a container, creating it if needed.
     pub fn handle(&self, id: ContainerId) -> Arc<ContainerHandle> {
-        Arc::clone(lock(&self.handles).entry(id).or_default())
+        Arc::clone(self.handles.lock().entry(id).or_default())
     }
 
     pub fn live(&self, id: ContainerId) -> Live {
-        lock(&self.handles)
+        self.handles
+            .lock()
             .get(&id)
             .map_or_else(Live::default, |handle| handle.live.borrow().clone())
     }
 
     /// Removes a handle. Its subscribers see that the container is gone.
     pub fn forget(&self, id: ContainerId) {
-        if let Some(handle) = lock(&self.handles).remove(&id) {
+        if let Some(handle) = self.handles.lock().remove(&id) {
             handle.update(|live| live.gone = true);
         }
     }

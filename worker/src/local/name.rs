@@ -1,14 +1,9 @@
 //! Generated names of containers.
 
-use std::{
-    collections::BTreeSet,
-    iter::repeat_with,
-    sync::{Arc, Mutex},
-};
+use std::{collections::BTreeSet, iter::repeat_with, sync::Arc};
 
+use parking_lot::Mutex;
 use weft_model::State;
-
-use crate::mutex::lock;
 
 /// Words that are combined in pairs; no word is a prefix of another.
 const FIRST: [&str; 40] = [
@@ -40,7 +35,7 @@ pub(super) struct Reserved<'a> {
 impl Names {
     /// Reserves a name that no container has or is about to get. `state` returns the newest state.
     pub(super) fn reserve(&self, state: impl FnOnce() -> Arc<State>) -> Reserved<'_> {
-        let mut reserved = lock(&self.reserved);
+        let mut reserved = self.reserved.lock();
         // Read under the lock, so that the state has the names whose reservation has ended.
         let state = state();
         let taken = |name: &str| {
@@ -54,7 +49,7 @@ impl Names {
 
 impl Drop for Reserved<'_> {
     fn drop(&mut self) {
-        lock(&self.names.reserved).remove(&self.name);
+        self.names.reserved.lock().remove(&self.name);
     }
 }
 
@@ -89,6 +84,6 @@ mod tests {
         let different: BTreeSet<_> = held.iter().map(|reserved| &reserved.name).collect();
         assert_eq!(different.len(), pairs);
         drop(held);
-        assert!(names.reserved.lock().expect("not poisoned").is_empty());
+        assert!(names.reserved.lock().is_empty());
     }
 }

@@ -3,12 +3,9 @@
 //!
 //! Concurrent changes are decided one after the other and share one sync.
 
-use std::{
-    path::Path,
-    sync::{Arc, Mutex},
-    time::SystemTime,
-};
+use std::{path::Path, sync::Arc, time::SystemTime};
 
+use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 use weft_model::{
     Command, Rejected, State, Time,
@@ -16,7 +13,6 @@ use weft_model::{
 };
 
 use super::log::{Log, LogError};
-use crate::mutex::lock;
 
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ProposeError {
@@ -86,7 +82,7 @@ impl LocalStore {
         choose: impl FnOnce(&State) -> Result<Vec<Command>, Rejected> + Send + 'static,
     ) -> Result<Done, ProposeError> {
         let (tell, told) = oneshot::channel();
-        lock(&self.inner.waiting).push(Waiting { request, choose: Box::new(choose), tell });
+        self.inner.waiting.lock().push(Waiting { request, choose: Box::new(choose), tell });
         let inner = Arc::clone(&self.inner);
         weft_proto::task::spawn_blocking(move || inner.write());
         told.await.map_err(|_| ProposeError::Ending)?
@@ -103,7 +99,7 @@ impl LocalStore {
         choose: impl FnOnce(&State) -> Result<Vec<Command>, Rejected> + Send + 'static,
     ) -> Result<Applied, ProposeError> {
         let (tell, mut told) = oneshot::channel();
-        lock(&self.inner.waiting).push(Waiting { request: None, choose: Box::new(choose), tell });
+        self.inner.waiting.lock().push(Waiting { request: None, choose: Box::new(choose), tell });
         self.inner.write();
         let done = told.try_recv().map_err(|_| ProposeError::Ending)??;
         Ok(done.applied)
@@ -115,8 +111,8 @@ impl Inner {
     /// write or written here.
     fn write(&self) {
         // A choice that panics loses only its own change; the log and the queue stay consistent.
-        let mut log = lock(&self.log);
-        let waiting = std::mem::take(&mut *lock(&self.waiting));
+        let mut log = self.log.lock();
+        let waiting = std::mem::take(&mut *self.waiting.lock());
         if waiting.is_empty() {
             return;
         }

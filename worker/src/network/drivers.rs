@@ -17,10 +17,11 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, Ipv4Addr},
     path::Path,
-    sync::{Arc, Mutex, MutexGuard},
+    sync::Arc,
     time::Duration,
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::{
     sync::{Notify, OwnedMutexGuard, watch},
     task::JoinSet,
@@ -31,7 +32,6 @@ use weft_model::{NetworkId, State, object::Holder};
 use self::records::Records;
 pub(crate) use self::{endpoints::PluginEndpoint, networks::PluginNetwork};
 use crate::cluster::Assigned;
-use crate::mutex::lock;
 use crate::plugins::{Error, Kind, Plugin, Plugins};
 
 /// Interval at which failed removals are repeated, and changes of the nodes announced.
@@ -43,7 +43,7 @@ pub(crate) struct PerPlugin<T>(Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<T>>
 
 impl<T: Default> PerPlugin<T> {
     pub(crate) fn of(&self, name: &str) -> Arc<tokio::sync::Mutex<T>> {
-        Arc::clone(lock(&self.0).entry(name.to_owned()).or_default())
+        Arc::clone(self.0.lock().entry(name.to_owned()).or_default())
     }
 }
 
@@ -95,7 +95,7 @@ impl NetworkDrivers {
     }
 
     fn records(&self) -> MutexGuard<'_, Records> {
-        lock(&self.records)
+        self.records.lock()
     }
 
     fn own(&self) -> Arc<State> {

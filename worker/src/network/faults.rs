@@ -13,10 +13,11 @@ use std::{
     collections::BTreeSet,
     net::SocketAddr,
     path::Path,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use weft_identity::LiveIdentity;
 use weft_model::{
@@ -103,8 +104,7 @@ impl Faults {
             let flows = flows::of(item, index, desired, extra_port);
             Some(Wanted { id: *id, item: Arc::clone(item), flows })
         }));
-        let sweeps =
-            std::mem::take(&mut *self.has_leftovers.lock().unwrap_or_else(PoisonError::into_inner));
+        let sweeps = std::mem::take(&mut *self.has_leftovers.lock());
         if wanted.is_empty() && self.faults.borrow().is_empty() && !sweeps {
             return;
         }
@@ -144,7 +144,7 @@ impl Faults {
         let (applier, faults) = (Arc::clone(&self.applier), self.faults.clone());
         let changing = weft_proto::task::spawn_blocking(move || {
             // Each pass compares everything again.
-            let mut applier = applier.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut applier = applier.lock();
             edit(&mut applier);
             let applied = applier.apply();
             let now: Vec<_> = applied.iter().map(|(fault, _)| fault.clone()).collect();

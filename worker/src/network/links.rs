@@ -2,12 +2,9 @@
 
 mod path;
 
-use std::{
-    collections::BTreeMap,
-    path::PathBuf,
-    sync::{Arc, Mutex},
-};
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tonic::Status;
 use weft_model::{NodeId, assignments::RelayingItem};
@@ -25,7 +22,7 @@ use super::{
     reach::{LinkId, Reach},
     tunnel::{LocalTunnel, streams::engine_status},
 };
-use crate::{cluster::Assigned, mutex::lock};
+use crate::cluster::Assigned;
 
 pub type SharedReach = Arc<Mutex<Reach>>;
 
@@ -47,7 +44,7 @@ impl Links {
     /// Returns all links and dropped packets.
     pub async fn look(&self) -> Result<NodeLinksResponse, Status> {
         let (_, assignments) = self.assigned.borrow().clone();
-        let reach = lock(&self.reach).clone();
+        let reach = self.reach.lock().clone();
         let indexed = AssignmentIndex::new(&assignments).steered(reach.steering());
         let end = Arc::clone(&self.end.borrow());
         let (tunnel, paths) = (indexed.tunnel(&end), indexed.paths(&end));

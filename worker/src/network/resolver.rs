@@ -17,19 +17,17 @@ use std::{
     io,
     net::IpAddr,
     path::PathBuf,
-    sync::{Arc, Mutex},
+    sync::Arc,
 };
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use weft_dns::{DnsClient, Zones, server::Totals};
 use weft_worker_runtime::DnsSockets;
 
 use self::connection::{Connection, Served, Wanted};
 pub(crate) use self::{answers::Usage, keeper::Keeper};
-use crate::{
-    helper::{Kind, Supervisor},
-    mutex::lock,
-};
+use crate::helper::{Kind, Supervisor};
 
 #[derive(Debug, Default)]
 pub struct Resolver {
@@ -44,34 +42,35 @@ pub struct Resolver {
 
 impl Resolver {
     pub fn zones(&self) -> Arc<Zones> {
-        Arc::clone(&lock(&self.wanted).zones)
+        Arc::clone(&self.wanted.lock().zones)
     }
 
     /// Returns why no process has served for a while.
     pub fn error(&self) -> Option<String> {
-        lock(&self.error).clone()
+        self.error.lock().clone()
     }
 
     /// Replaces all zones at the end of the present reconciliation.
     pub(crate) fn publish(&self, zones: Zones) {
-        lock(&self.wanted).zones = Arc::new(zones);
+        self.wanted.lock().zones = Arc::new(zones);
     }
 
     /// Serves a sandbox once [`Self::update`] has set its identity. Until then its queries wait in
     /// the sockets: a client without networks would be told that its names do not exist.
     pub(crate) fn add(&self, key: &str, sockets: DnsSockets) {
-        lock(&self.wanted)
+        self.wanted
+            .lock()
             .sandboxes
             .insert(key.to_owned(), Served { sockets: Arc::new(sockets), client: None });
     }
 
     pub(crate) fn has(&self, key: &str) -> bool {
-        lock(&self.wanted).sandboxes.contains_key(key)
+        self.wanted.lock().sandboxes.contains_key(key)
     }
 
     /// Sets the identity of a sandbox, if it was added.
     pub(crate) fn update(&self, key: &str, client: DnsClient) {
-        if let Some(served) = lock(&self.wanted).sandboxes.get_mut(key)
+        if let Some(served) = self.wanted.lock().sandboxes.get_mut(key)
             && served.client.as_deref() != Some(&client)
         {
             served.client = Some(Arc::new(client));
@@ -81,7 +80,7 @@ impl Resolver {
 
     /// Closes the sockets of a sandbox, also those that only an earlier daemon has added.
     pub(crate) fn remove(&self, key: &str) {
-        let mut wanted = lock(&self.wanted);
+        let mut wanted = self.wanted.lock();
         wanted.sandboxes.remove(key);
         wanted.removed.insert(key.to_owned());
         self.changed.notify_one();
@@ -89,8 +88,8 @@ impl Resolver {
 
     /// Stops a process without sandboxes when the daemon ends. It would exit by itself, but cannot remove its cgroup.
     pub(crate) async fn stop_if_spare(&self) {
-        let is_unused = lock(&self.wanted).sandboxes.is_empty();
-        let spare = lock(&self.spare).take();
+        let is_unused = self.wanted.lock().sandboxes.is_empty();
+        let spare = self.spare.lock().take();
         if is_unused && let Some(run_dir) = spare {
             Supervisor::new(Kind::Resolver, &run_dir).stop().await;
         }
@@ -108,7 +107,7 @@ impl Resolver {
 
     fn send_names(&self, connection: &mut Connection) -> io::Result<()> {
         let wanted = {
-            let mut wanted = lock(&self.wanted);
+            let mut wanted = self.wanted.lock();
             Wanted {
                 zones: Arc::clone(&wanted.zones),
                 sandboxes: BTreeMap::clone(&wanted.sandboxes),
@@ -119,7 +118,7 @@ impl Resolver {
     }
 
     fn call<T>(&self, call: impl FnOnce(&mut Connection) -> io::Result<T>) -> io::Result<T> {
-        let mut connection = lock(&self.connection);
+        let mut connection = self.connection.lock();
         call(connection.as_mut().ok_or(io::ErrorKind::NotConnected)?).inspect_err(|error| {
             tracing::warn!(%error, "a call to the DNS server has failed");
             *connection = None;

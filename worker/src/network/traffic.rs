@@ -10,10 +10,11 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
     path::Path,
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::{Duration, SystemTime},
 };
 
+use parking_lot::Mutex;
 use weft_model::{Assignments, assignments::Item};
 use weft_overlay::{
     Reconciler, ReconcilerError,
@@ -30,7 +31,6 @@ use super::{
     desired::AssignmentIndex,
     resolver::{Resolver, Usage},
 };
-use crate::mutex::lock;
 
 const INTERVAL: Duration = Duration::from_secs(10);
 
@@ -86,19 +86,19 @@ impl Traffic {
             tokio::time::sleep(INTERVAL).await;
             let this = Arc::clone(&self);
             let _ = weft_proto::task::spawn_blocking(move || {
-                this.read_or_log(&mut lock(&this.counting))
+                this.read_or_log(&mut this.counting.lock())
             })
             .await;
         }
     }
 
     pub fn overflows(&self) -> Overflows {
-        lock(&self.overflows).clone()
+        self.overflows.lock().clone()
     }
 
     fn count_overflows(&self, of_edge: u64) {
         let of_sets = {
-            let sets = &mut lock(&self.counting).sets;
+            let sets = &mut self.counting.lock().sets;
             [
                 (Table::UdpExchanges, sets.unrecorded_exchanges().ok()),
                 (Table::Flows, sets.uncounted().ok()),
@@ -109,14 +109,14 @@ impl Traffic {
             (Table::EdgeConnections, Some(of_edge)),
         ];
         for (table, count) in of_sets.into_iter().chain(of_helpers).chain(overflows::of_kernel()) {
-            count.inspect(|count| lock(&self.overflows).note(table, *count));
+            count.inspect(|count| self.overflows.lock().note(table, *count));
         }
     }
 
     /// Takes new assignments, before the kernel has them.
     pub(crate) async fn follow(self: Arc<Self>, next: Arc<Assignments>) {
         let _ = weft_proto::task::spawn_blocking(move || {
-            let mut counting = lock(&self.counting);
+            let mut counting = self.counting.lock();
             if Arc::ptr_eq(&counting.assignments, &next) {
                 return;
             }
@@ -140,7 +140,7 @@ impl Traffic {
     }
 
     pub(crate) fn flows(&self) -> Result<v1::ListFlowsResponse, KernelError> {
-        let mut counting = lock(&self.counting);
+        let mut counting = self.counting.lock();
         self.read(&mut counting)?;
         let mut answer = counting.record.to_wire(&AssignmentIndex::new(&counting.assignments));
         answer.notices.extend(
@@ -152,7 +152,7 @@ impl Traffic {
     }
 
     pub(crate) fn save(&self) {
-        let mut counting = lock(&self.counting);
+        let mut counting = self.counting.lock();
         self.read_or_log(&mut counting);
         counting.record.save();
     }

@@ -5,19 +5,19 @@ use std::{
     fs,
     os::unix::fs::{FileTypeExt as _, MetadataExt as _},
     path::{Path, PathBuf},
-    sync::Mutex,
     time::Duration,
 };
 
 use futures::future::join_all;
 use hyper::Uri;
+use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::time::timeout;
 
 use super::SOCKETS;
 use super::{
-    Error, Kind, lock,
+    Error, Kind,
     tls::Tls,
     transport::{Address, Failure},
 };
@@ -87,7 +87,7 @@ impl External {
             let name = if path.is_dir() { path.file_name() } else { path.file_stem() };
             names.extend(name.and_then(|name| name.to_str()).map(str::to_owned));
         }
-        lock(&self.active).retain(|name, _| names.contains(name));
+        self.active.lock().retain(|name, _| names.contains(name));
         let found = join_all(names.iter().map(|name| self.probe(name))).await;
         let mut all = BTreeSet::new();
         for (name, kinds) in names.iter().zip(found) {
@@ -104,13 +104,13 @@ impl External {
         if let Ok(Ok(_)) = timeout(SCAN_DEADLINE, address.connect()).await {
             return Some(kinds);
         }
-        lock(&self.active).remove(name);
+        self.active.lock().remove(name);
         None
     }
 
     fn known(&self, name: &str, address: &Address) -> Option<Kinds> {
         let instance = Instance::at(address);
-        let active = lock(&self.active);
+        let active = self.active.lock();
         active.get(name).filter(|(known, _)| *known == instance).map(|(_, kinds)| kinds.clone())
     }
 
@@ -128,7 +128,7 @@ impl External {
         let Manifest { implements } = weft_image::json::from_value(reply).unwrap_or_default();
         let kinds: Kinds =
             implements.iter().filter_map(|name| Kind::of_interface(name.as_str()?)).collect();
-        lock(&self.active).insert(name.to_owned(), (instance, kinds.clone()));
+        self.active.lock().insert(name.to_owned(), (instance, kinds.clone()));
         Ok(kinds)
     }
 

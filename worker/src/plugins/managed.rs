@@ -19,11 +19,12 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fs, io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::Duration,
 };
 
 use futures::future::join_all;
+use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use tokio_util::sync::CancellationToken;
 use weft_image::{name::ImageName, registry::Client, store::Store};
@@ -35,7 +36,7 @@ pub use install::{InstallError, Source};
 pub(super) use installed::Installed;
 use installed::{Record, START_DEADLINE, State};
 
-use super::{Available, Plugins, lock};
+use super::{Available, Plugins};
 use crate::images;
 
 /// Name in the state directory and in the run directory.
@@ -164,7 +165,7 @@ impl Managed {
     }
 
     fn list(&self) -> Vec<Arc<Installed>> {
-        lock(&self.all).values().cloned().collect()
+        self.all.lock().values().cloned().collect()
     }
 
     /// Starts or adopts the enabled plugins, and stops those whose change a crash has interrupted.
@@ -174,7 +175,7 @@ impl Managed {
 
     /// Finds a plugin by its name, with or without the tag `latest`, or by its whole ID.
     pub(super) fn named(&self, text: &str) -> Option<Arc<Installed>> {
-        let all = lock(&self.all);
+        let all = self.all.lock();
         let by_name = ImageName::parse(text).ok().and_then(|name| all.get(&name.familiar()));
         by_name.or_else(|| all.values().find(|plugin| plugin.id.as_str() == text)).cloned()
     }
@@ -265,7 +266,7 @@ impl Plugins {
     }
 
     fn users_of(&self, plugin: &Installed) -> Vec<String> {
-        let sources = lock(&self.0.users).clone();
+        let sources = self.0.users.lock().clone();
         let mut users = Vec::from_iter(sources.iter().flat_map(|users| users()));
         users.retain(|(name, _)| self.0.managed.named(name).is_some_and(|it| it.id == plugin.id));
         Vec::from_iter(BTreeSet::from_iter(users.into_iter().map(|(_, user)| user)))
@@ -358,7 +359,7 @@ impl Plugins {
         erased
             .unwrap_or_else(|error| Err(error.into()))
             .map_err(|error| not_saved(name, &error))?;
-        lock(&managed.all).remove(name);
+        managed.all.lock().remove(name);
         install::discard(&opened.store, image).await;
         announce("remove", &plugin);
         Ok(shown)

@@ -18,10 +18,11 @@ use std::{
     collections::BTreeSet,
     fmt::{self, Display},
     path::{Path, PathBuf},
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 use tokio::sync::watch;
@@ -33,7 +34,6 @@ use managed::{Installed, Managed};
 use transport::{Address, Failure};
 
 use crate::images;
-use crate::mutex::lock;
 
 const SOCKETS: &str = "/run/docker/plugins";
 /// Time between two searches for external plugins.
@@ -204,7 +204,7 @@ impl Plugins {
     /// Adds a source of users, which keep a plugin from being disabled or removed. `users` returns
     /// pairs of a plugin's name and a user such as `network blue`.
     pub fn add_users(&self, users: impl Fn() -> Vec<(String, String)> + Send + Sync + 'static) {
-        lock(&self.0.users).push(Arc::new(users));
+        self.0.users.lock().push(Arc::new(users));
     }
 
     pub fn names(&self, kind: Kind) -> Vec<String> {

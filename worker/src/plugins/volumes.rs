@@ -6,9 +6,10 @@ mod mounts;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, Weak},
+    sync::{Arc, Weak},
 };
 
+use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
 use weft_model::Rejected;
 use weft_model::spec::{Mount, check_volume_driver, check_volume_name};
@@ -18,7 +19,7 @@ use weft_worker_runtime::volumes::{self, ANONYMOUS, Locked, Record, Volume, Volu
 pub use lookup::{Details, Listed};
 pub use mounts::Borrowed;
 
-use crate::plugins::{self, Kind, Plugin, Plugins, lock};
+use crate::plugins::{self, Kind, Plugin, Plugins};
 
 type Pairs = BTreeMap<String, String>;
 
@@ -82,7 +83,7 @@ impl VolumeDrivers {
     }
 
     fn lock_of(&self, name: &str) -> Arc<tokio::sync::Mutex<()>> {
-        let mut locks = lock(&self.0.locks);
+        let mut locks = self.0.locks.lock();
         locks.retain(|_, one| one.strong_count() > 0);
         let one = locks.get(name).and_then(Weak::upgrade).unwrap_or_default();
         locks.insert(name.to_owned(), Arc::downgrade(&one));

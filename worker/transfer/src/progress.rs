@@ -1,8 +1,9 @@
 //! Progress and cancellation of a copy.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{Error, Result};
@@ -50,7 +51,7 @@ struct Shared {
 impl Progress {
     /// Returns the counts of the current pass.
     pub fn counts(&self) -> Counts {
-        *self.0.counts.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.0.counts.lock()
     }
 
     /// Ends the copy at its next file or block. It does not wake a call that waits for its stream.
@@ -68,7 +69,7 @@ impl Progress {
     }
 
     pub(crate) fn report(&self, counts: Counts) -> Result<()> {
-        *self.0.counts.lock().unwrap_or_else(PoisonError::into_inner) = counts;
+        *self.0.counts.lock() = counts;
         self.check()
     }
 }

@@ -46,7 +46,7 @@ pub(super) struct Endpoint {
     /// Tokens by origin and scope.
     pub(super) tokens: Mutex<HashMap<(String, String), Token>>,
     /// Secrets of all `Authorization` headers so far.
-    pub(super) sent: std::sync::Mutex<Vec<String>>,
+    pub(super) sent: parking_lot::Mutex<Vec<String>>,
     pub(super) root: OnceCell<Root>,
     scheme: OnceCell<Scheme>,
     /// Path before `/v2/`, which only mirrors have.
@@ -128,7 +128,7 @@ impl Endpoint {
             shared,
             credentials,
             tokens: Mutex::default(),
-            sent: std::sync::Mutex::default(),
+            sent: parking_lot::Mutex::default(),
             root: OnceCell::new(),
             scheme: OnceCell::new_with(scheme),
             prefix: String::new(),

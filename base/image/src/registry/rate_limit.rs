@@ -1,7 +1,8 @@
 //! Rate limits of registries, shared by all requests to the same registry.
 
-use std::{sync::Mutex, sync::PoisonError, time::Duration};
+use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// Time until which a registry rejects requests.
@@ -20,12 +21,12 @@ impl RateLimit {
     /// Pauses all requests for `time`, or longer if another response asked for more.
     pub(super) fn pause(&self, time: Duration) {
         let until = Instant::now() + time;
-        let mut held = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut held = self.0.lock();
         *held = (*held).max(Some(until));
     }
 
     fn until(&self) -> Option<Instant> {
-        let held = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let held = *self.0.lock();
         held.filter(|until| *until > Instant::now())
     }
 }

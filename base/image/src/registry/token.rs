@@ -1,6 +1,6 @@
 //! Access tokens and logins.
 
-use std::{sync::PoisonError, time::Duration};
+use std::time::Duration;
 
 use http::{HeaderValue, Method, StatusCode, Uri, header};
 use serde::Deserialize;
@@ -237,13 +237,13 @@ impl Endpoint {
             .map_err(|_| Error::protocol(&self.host, "invalid characters in a token"))?;
         value.set_sensitive(true);
         let secret = text.split_once(' ').map_or(text, |(_, secret)| secret).trim().to_owned();
-        self.sent.lock().unwrap_or_else(PoisonError::into_inner).push(secret);
+        self.sent.lock().push(secret);
         Ok(value)
     }
 
     /// Returns all that a server could repeat and no error may show.
     pub(super) fn secrets(&self) -> Vec<String> {
-        let mut all = self.sent.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let mut all = self.sent.lock().clone();
         all.extend(self.credentials.as_ref().map(|credentials| credentials.secret().to_owned()));
         all
     }

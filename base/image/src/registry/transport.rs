@@ -6,7 +6,7 @@ use std::{
     net::IpAddr,
     path::PathBuf,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -18,6 +18,7 @@ use http_body_util::{BodyExt, Full, combinators::UnsyncBoxBody};
 use hyper::body::Incoming;
 use hyper_rustls::HttpsConnector;
 use hyper_util::{client::legacy, rt::TokioExecutor};
+use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 use super::{
@@ -166,7 +167,7 @@ impl Transport {
         let is_insecure =
             self.is_insecure().await || host::is_insecure(host, &self.shared.settings.insecure);
         let addresses = self.addresses_of(host).await;
-        let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clients = self.clients.lock();
         if let Some(client) = clients.get(host) {
             return Ok(client.clone());
         }

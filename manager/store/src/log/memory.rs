@@ -6,10 +6,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::{Done, LogSummary};
 use crate::types::{LogId, Vote};
@@ -133,7 +134,7 @@ impl MemoryDisk {
 
     fn lock(&self) -> MutexGuard<'_, DiskState> {
         // No operation on the disk can panic halfway.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -5,15 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{FuturesUnordered, StreamExt};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::lock;
 use super::relay::Relay;
 use super::upstream::{self, UpstreamError};
 use crate::answer::ForwardedQuery;
@@ -33,7 +32,7 @@ pub(super) struct UnresponsiveServers {
 
 impl UnresponsiveServers {
     fn mark_silent(&self, server: SocketAddr) {
-        let mut servers = lock(&self.servers);
+        let mut servers = self.servers.lock();
         if servers.len() >= SILENT_MAX {
             servers.clear();
         }
@@ -42,7 +41,7 @@ impl UnresponsiveServers {
 
     /// Returns the head start of a server over later ones.
     fn precedence(&self, server: SocketAddr, timeout: Duration) -> Duration {
-        match lock(&self.servers).contains(&server) {
+        match self.servers.lock().contains(&server) {
             true => timeout.min(UPSTREAM_HEAD_START),
             false => timeout,
         }
@@ -152,7 +151,7 @@ impl Round<'_> {
     fn handle_answer(&mut self, at: usize, result: Result<Relay, UpstreamError>) -> Option<Found> {
         if !matches!(result, Err(UpstreamError::UnresponsiveServers { .. })) {
             self.open.remove(&at);
-            lock(&self.silent.servers).remove(&self.servers[at]);
+            self.silent.servers.lock().remove(&self.servers[at]);
         }
         self.reached |= !matches!(result, Err(UpstreamError::Io { .. }));
         match result {

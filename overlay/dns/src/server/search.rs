@@ -5,8 +5,9 @@
 //! before tells the two apart.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::codec::query::Query;
 use crate::limits::{SEARCH_QUERIES, SEARCH_TIME};
@@ -43,7 +44,7 @@ impl Searches {
     }
 
     fn current(&self, now: Instant) -> MutexGuard<'_, VecDeque<Expected>> {
-        let mut expected = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut expected = self.0.lock();
         let expired = expected.partition_point(|it| it.until <= now);
         expected.drain(..expired);
         expected

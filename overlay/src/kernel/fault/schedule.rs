@@ -1,9 +1,10 @@
 //! The time at which each packet leaves a delay line. Pure, except for the shared [`Pacer`].
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use weft_model::fault::{Effect, Rate};
 
 /// Most packets in a line: 50 ms at 7 Gbit/s, if each has 1,500 bytes.
@@ -24,7 +25,7 @@ impl Pacer {
     /// Returns when a packet has been sent, or `None` if it would wait too long.
     fn send(&self, now: Instant, bytes: usize, rate: Rate, delay: Duration) -> Option<Instant> {
         let takes = |bytes: usize| Duration::from_nanos(bytes as u64 * 8_000_000_000 / rate.bits());
-        let mut free = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut free = self.0.lock();
         let start = free.map_or(now, |free| free.max(now));
         let backlog = BACKLOG_MIN.max(delay).max(takes(BACKLOG_BYTES));
         (start - now <= backlog).then(|| *free.insert(start + takes(bytes)))

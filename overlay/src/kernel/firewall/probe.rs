@@ -4,8 +4,9 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use super::checkpoints::Checkpoints;
 use super::{Chain, MARKED};
@@ -61,7 +62,7 @@ pub fn forwarding(dataplane: &Dataplane, chains: &[Chain]) -> Result<Vec<Passage
     if senders.is_empty() {
         return Ok(Vec::new());
     }
-    let _only = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
+    let _only = ONE_AT_A_TIME.lock();
     // Of two chains with one priority the newer runs first, so a checkpoint precedes all others.
     let around = chains.iter().flat_map(|chain| [chain.priority, chain.priority.saturating_add(1)]);
     let mut priorities: Vec<i32> = around.chain([i32::MIN, MARKED.start, i32::MAX - 1]).collect();

@@ -1,12 +1,10 @@
 //! The queue through which lanes hand the first messages of handshakes to the verifier.
 
-use std::{
-    collections::VecDeque,
-    sync::{Condvar, Mutex, PoisonError},
-};
+use std::collections::VecDeque;
+
+use parking_lot::{Condvar, Mutex};
 
 use super::order::Initiation;
-use crate::sys::lock;
 
 /// Most queued initiations of one origin; further ones are dropped, and their senders repeat them.
 const WAITING: usize = 1_024;
@@ -37,7 +35,7 @@ struct Waiting {
 impl Queue {
     /// Appends an initiation; returns false if the queue is full.
     pub fn enqueue(&self, initiation: Initiation, origin: Origin) -> bool {
-        let mut waiting = lock(&self.waiting);
+        let mut waiting = self.waiting.lock();
         let queue = match origin {
             Origin::Node => &mut waiting.nodes,
             Origin::Elsewhere => &mut waiting.elsewhere,
@@ -52,17 +50,17 @@ impl Queue {
 
     /// Stops the verifier.
     pub fn close(&self) {
-        lock(&self.waiting).closed = true;
+        self.waiting.lock().closed = true;
         self.changed.notify_all();
     }
 
     pub fn try_next(&self) -> Option<(Initiation, Origin)> {
-        lock(&self.waiting).pop()
+        self.waiting.lock().pop()
     }
 
     /// Waits for the next initiation; `None` if the queue was closed.
     pub fn next(&self) -> Option<(Initiation, Origin)> {
-        let mut waiting = lock(&self.waiting);
+        let mut waiting = self.waiting.lock();
         loop {
             if waiting.closed {
                 return None;
@@ -70,7 +68,7 @@ impl Queue {
             if let Some(first) = waiting.pop() {
                 return Some(first);
             }
-            waiting = self.changed.wait(waiting).unwrap_or_else(PoisonError::into_inner);
+            self.changed.wait(&mut waiting);
         }
     }
 }

@@ -10,12 +10,14 @@ use std::{
     io,
     net::{IpAddr, Ipv4Addr, TcpStream},
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     thread::{self, JoinHandle},
     time::{Instant, SystemTime, UNIX_EPOCH},
 };
+
+use parking_lot::Mutex;
 
 use self::{
     stream::{Handover, Stream},
@@ -23,7 +25,7 @@ use self::{
 };
 use crate::{
     paths::{Hop, Mesh, Paths, PathsStatus, Refusal},
-    sys::{Poller, Udp, Wake, lock},
+    sys::{Poller, Udp, Wake},
 };
 
 /// Tokens of the poller; those of streams are their numbers.
@@ -129,8 +131,8 @@ impl Drop for Router {
 
 impl Shared {
     fn with<T>(&self, work: impl FnOnce(&mut State) -> T) -> T {
-        let turn = lock(&self.turn);
-        let mut state = lock(&self.state);
+        let turn = self.turn.lock();
+        let mut state = self.state.lock();
         drop(turn);
         work(&mut state)
     }

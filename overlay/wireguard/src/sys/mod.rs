@@ -9,7 +9,6 @@ mod udp;
 use std::{
     io::{self, Write as _},
     path::Path,
-    sync::{Mutex, MutexGuard, PoisonError},
 };
 
 pub use descriptor::{receive_descriptor, send_descriptor};
@@ -17,11 +16,6 @@ pub use poller::{Poller, Wake};
 pub use sockopt::limit_unsent;
 pub use tap::{Tap, VNET_HEADER};
 pub use udp::{Extra, Received, SEGMENTS, SEND_BYTES, Sending, Udp};
-
-/// The data is valid after a panic of its holder: under these locks values are only replaced.
-pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// Makes a panic of any thread end the process, so that the daemon starts another. Otherwise the
 /// process would go on answering the daemon while no packet passes.

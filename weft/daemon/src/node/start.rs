@@ -104,7 +104,7 @@ impl Node {
         let boot = format!("{:032x}", rand::random::<u128>());
         let joined = Arc::new(Joined {
             member: watch::Sender::new(member.clone()),
-            updating: std::sync::Mutex::default(),
+            updating: parking_lot::Mutex::default(),
             identity: identity.clone(),
             boot: boot.clone(),
             description: watch::Sender::new(description),

@@ -1,7 +1,5 @@
 //! Events of containers.
 
-use std::sync::PoisonError;
-
 use super::{Embedded, saved_exit};
 use crate::{ContainerConfig, ContainerId, Phase, events, labels};
 
@@ -25,13 +23,13 @@ impl Embedded {
     }
 
     pub(super) fn expect_end(&self, id: &ContainerId) {
-        self.inner.running.lock().unwrap_or_else(PoisonError::into_inner).insert(id.clone());
+        self.inner.running.lock().insert(id.clone());
     }
 
     /// Publishes the end of a run once, however many callers observe it.
     pub(super) fn announce_end(&self, id: &ContainerId) {
         // Held to the end, so that the other callers publish their events afterwards.
-        let mut running = self.inner.running.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut running = self.inner.running.lock();
         if !running.remove(id) {
             return;
         }

@@ -8,11 +8,12 @@ use std::{
         unix::ffi::OsStringExt,
     },
     path::Path,
-    sync::{MutexGuard, PoisonError, atomic::Ordering},
+    sync::atomic::Ordering,
     time::Duration,
 };
 
 use async_trait::async_trait;
+use parking_lot::MutexGuard;
 use tokio::sync::broadcast;
 use weft_model::secret::SecretData;
 
@@ -43,7 +44,7 @@ impl Embedded {
     }
 
     fn asked_to_stop(&self) -> MutexGuard<'_, BTreeSet<ContainerId>> {
-        self.inner.asked_to_stop.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.asked_to_stop.lock()
     }
 }
 

@@ -1,12 +1,9 @@
 //! The copy of one volume, over a call that stays open from the first pass to the last.
 
-use std::{
-    path::PathBuf,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream};
+use parking_lot::Mutex;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
@@ -14,7 +11,6 @@ use weft_proto::v1::{self, volume_peer_service_client::VolumePeerServiceClient};
 use weft_worker_transfer::{self as transfer, Counts, Pass, Pipe, Progress, Target};
 
 use super::node::{Failure, Part};
-use crate::mutex::lock;
 
 /// Minimum time between two reports of progress. Each is an entry in the managers' log.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
@@ -82,7 +78,7 @@ impl VolumeCopy {
             Pass::Live => v1::MoveProgress { copied: before.copied + counts.sent, ..before },
         };
         let target = Arc::clone(&self.target);
-        let mut work = spawn_blocking(move || lock(&target).pass(pass));
+        let mut work = spawn_blocking(move || target.lock().pass(pass));
         let mut reported = None;
         let counts = loop {
             let report = async {

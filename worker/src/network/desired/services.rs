@@ -4,10 +4,11 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
-    sync::{Arc, Mutex},
+    sync::Arc,
 };
 
 use itertools::{EitherOrBoth::Both, Itertools as _};
+use parking_lot::Mutex;
 use weft_dns::{NameHolder, SharedNames};
 use weft_model::{
     AttachmentId, Change, NetworkId, ServiceId,
@@ -23,7 +24,6 @@ use super::{
     ports::{port_names, service_keys},
     services_in,
 };
-use crate::mutex::lock;
 
 #[derive(Debug, Default)]
 pub struct ServiceTables {
@@ -125,7 +125,7 @@ impl ServiceTables {
             several => {
                 let merge =
                     || Arc::new(several.iter().flat_map(|(_, vips)| Vips::clone(vips)).collect());
-                let mut merged = lock(&self.merged);
+                let mut merged = self.merged.lock();
                 Arc::clone(
                     merged.entry(several.iter().map(|(id, _)| *id).collect()).or_insert_with(merge),
                 )

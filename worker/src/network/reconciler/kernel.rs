@@ -1,14 +1,10 @@
 //! The interface to the kernel: that of the host, or one in memory.
 
 use std::{
-    collections::BTreeSet,
-    future::Future,
-    net::IpAddr,
-    path::Path,
-    sync::{Arc, Mutex},
-    time::Duration,
+    collections::BTreeSet, future::Future, net::IpAddr, path::Path, sync::Arc, time::Duration,
 };
 
+use parking_lot::Mutex;
 use weft_overlay::{
     Changes, Completeness, Dataplane, Ingress, Netns, Object, Reconciler, ReconcilerError, Report,
     Scope, WireguardBackend, kernel::probe::PathMtus,

@@ -4,24 +4,22 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::SystemTime,
 };
 
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until, timeout};
 use weft_model::NodeId;
 use weft_overlay::{Mac, kernel::probe::echo::Echo, wireguard::paths::PathsStatus};
 
-use crate::{
-    mutex::lock,
-    network::{
-        desired::AssignmentIndex,
-        reach::{
-            DetourPeer, Link, LinkId, PERIOD, ROUND, Reach, Steering,
-            prober::{Prober, Round},
-        },
-        tunnel::streams::engine_status,
+use crate::network::{
+    desired::AssignmentIndex,
+    reach::{
+        DetourPeer, Link, LinkId, PERIOD, ROUND, Reach, Steering,
+        prober::{Prober, Round},
     },
+    tunnel::streams::engine_status,
 };
 
 /// File in the run directory, from which the next daemon takes up the detours.
@@ -65,7 +63,7 @@ impl ReachMonitor {
 
     pub(super) fn follow(&mut self, indexed: &AssignmentIndex<'_>) {
         let wanted = indexed.probes();
-        let mut reach = lock(&self.reach);
+        let mut reach = self.reach.lock();
         let vnis = BTreeSet::from_iter(
             wanted.values().flat_map(|probes| &probes.pairs).map(|pair| pair.vni),
         );
@@ -90,7 +88,7 @@ impl ReachMonitor {
     /// Probes until the steering has changed. Cancel-safe.
     pub(super) async fn changed(&mut self) {
         loop {
-            let steering = lock(&self.reach).steering();
+            let steering = self.reach.lock().steering();
             if steering != self.steering {
                 return self.take(steering);
             }
@@ -104,7 +102,7 @@ impl ReachMonitor {
                 paths = status.ok().flatten().and_then(|status| status.paths);
             }
             let shared = Arc::clone(&self.reach);
-            self.play_round(&mut lock(&shared), paths.as_ref());
+            self.play_round(&mut shared.lock(), paths.as_ref());
         }
     }
 
@@ -181,7 +179,7 @@ impl ReachMonitor {
         let _ = match steering == Steering::default() {
             true => fs::remove_file(file),
             false => {
-                fs::write(file, rmp_serde::to_vec_named(&*lock(&self.reach)).unwrap_or_default())
+                fs::write(file, rmp_serde::to_vec_named(&*self.reach.lock()).unwrap_or_default())
             }
         };
         self.steering = steering;

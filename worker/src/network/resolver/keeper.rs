@@ -13,10 +13,7 @@ use weft_overlay::{Dataplane, Reconciler};
 use weft_proto::task::spawn_blocking;
 
 use super::{Resolver, answers::Answers, connection::Connection, message::Request, rules::Rules};
-use crate::{
-    helper::{Kind, Supervisor},
-    mutex::lock,
-};
+use crate::helper::{Kind, Supervisor};
 
 /// Time between two checks that the process answers. It is also kept for this long without sandboxes.
 const CHECK: Duration = Duration::from_secs(2);
@@ -86,7 +83,7 @@ impl Keeper {
             self.last_needed = Some(Instant::now());
         }
         let is_kept = self.last_needed.is_some_and(|last| last.elapsed() < CHECK);
-        *lock(&self.resolver.spare) = (!self.rules_need_it()).then(|| self.run_dir.clone());
+        *self.resolver.spare.lock() = (!self.rules_need_it()).then(|| self.run_dir.clone());
         let result = if is_kept {
             self.update().await
         } else {
@@ -101,7 +98,7 @@ impl Keeper {
         if [1, FAILURES_MAX].contains(&self.failures) {
             tracing::error!(error, "failed to serve names");
         }
-        *lock(&self.resolver.error) = error.filter(|_| self.failures >= FAILURES_MAX);
+        *self.resolver.error.lock() = error.filter(|_| self.failures >= FAILURES_MAX);
         if std::mem::take(&mut self.is_unsettled) && self.netlink_port.is_none() {
             self.settle_without_process();
         }
@@ -126,7 +123,7 @@ impl Keeper {
     }
 
     fn is_needed(&self) -> bool {
-        !lock(&self.resolver.wanted).sandboxes.is_empty() || self.rules_need_it()
+        !self.resolver.wanted.lock().sandboxes.is_empty() || self.rules_need_it()
     }
 
     fn rules_need_it(&self) -> bool {
@@ -154,7 +151,7 @@ impl Keeper {
     }
 
     async fn connect(&mut self) -> io::Result<()> {
-        *lock(&self.resolver.connection) =
+        *self.resolver.connection.lock() =
             Some(Connection::open(&self.run_dir.join(Kind::Resolver.socket()))?);
         let status = self.call(|_, connection| connection.status()).await?;
         self.set_netlink_port(Some(status.netlink_port));
@@ -174,8 +171,8 @@ impl Keeper {
     async fn stop(&mut self) {
         self.supervisor.stop().await;
         self.set_netlink_port(None);
-        *lock(&self.resolver.connection) = None;
-        lock(&self.resolver.wanted).removed.clear();
+        *self.resolver.connection.lock() = None;
+        self.resolver.wanted.lock().removed.clear();
     }
 
     /// A rule is revoked even if the process cannot start.

@@ -11,7 +11,7 @@ use std::{
     },
     path::Path,
     process::ExitCode,
-    sync::{Arc, Mutex},
+    sync::Arc,
     thread,
     time::Duration,
 };
@@ -25,6 +25,7 @@ use nix::{
         stat::fstat,
     },
 };
+use parking_lot::Mutex;
 use weft_dns::{DnsClient, Server, Zones};
 use weft_overlay::wireguard::receive_descriptor;
 
@@ -32,7 +33,7 @@ use super::{
     answers::Answers,
     message::{self, Request, Status},
 };
-use crate::{helper::Kind, mutex::lock};
+use crate::helper::Kind;
 
 pub const VERB: &str = Kind::Resolver.verb();
 /// Abstract socket that a daemon of any release holds.
@@ -146,8 +147,8 @@ impl Process {
 
     fn take_request(&mut self, daemon: &UnixStream, zones: &mut Zones) -> io::Result<()> {
         match message::read(daemon)? {
-            Request::Prepare(rules) => lock(&self.filter.0).prepare(&rules),
-            Request::Settle { verify } => lock(&self.filter.0).settle(verify),
+            Request::Prepare(rules) => self.filter.0.lock().prepare(&rules),
+            Request::Settle { verify } => self.filter.0.lock().settle(verify),
             Request::Zones(update) => {
                 zones.apply(update);
                 self.server.publish(zones.clone());
@@ -166,7 +167,7 @@ impl Process {
             Request::Status => message::write(daemon, &Ok::<_, String>(self.status()))?,
             Request::Usage(pairs) => {
                 // Queries need the lock while a daemon that was suspended does not read.
-                let usage = lock(&self.filter.0).usage(pairs);
+                let usage = self.filter.0.lock().usage(pairs);
                 message::write(daemon, &usage)?;
             }
         }
@@ -174,7 +175,7 @@ impl Process {
     }
 
     fn status(&self) -> Status {
-        let mut answers = lock(&self.filter.0);
+        let mut answers = self.filter.0.lock();
         Status {
             totals: self.server.totals(),
             netlink_port: answers.netlink_port(),
@@ -204,11 +205,11 @@ impl Process {
 
 impl weft_dns::server::Egress for Filter {
     fn admits(&self, sandbox: &str, name: &str) -> bool {
-        lock(&self.0).admits(sandbox, name)
+        self.0.lock().admits(sandbox, name)
     }
 
     fn answered(&self, sandbox: &str, name: &str, addresses: &[IpAddr]) -> bool {
-        let mut answers = lock(&self.0);
+        let mut answers = self.0.lock();
         let Err(error) = answers.add(sandbox, name, addresses) else { return true };
         answers.warning = Some(format!("failed to allow the addresses of {name}: {error}"));
         false

@@ -20,7 +20,7 @@ use super::config::{self, Config};
 use super::installed::{Installed, Record};
 use super::{KIND, announce, ensure_disabled, not_saved, refused};
 use crate::images;
-use crate::plugins::{Plugins, lock};
+use crate::plugins::Plugins;
 
 #[derive(Debug, thiserror::Error)]
 pub enum InstallError {
@@ -134,7 +134,7 @@ impl Plugins {
         };
         config::merge(&mut record.settings, settings);
         let plugin = Installed::new(record.clone(), &managed.home, &self.0.available);
-        let added = match lock(&managed.all).entry(name) {
+        let added = match managed.all.lock().entry(name) {
             Entry::Occupied(other) => Err(exists(other.get())),
             Entry::Vacant(free) => {
                 let saved = plugin.save(record).map_err(|error| not_saved(&plugin.name, &error));

@@ -3,10 +3,11 @@
 use std::{
     fs, io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::{
     sync::watch,
@@ -24,7 +25,7 @@ use super::Home;
 use super::config::{Config, Settled};
 use super::container::{self, Paths};
 use crate::plugins::transport::Address;
-use crate::plugins::{Available, Error, Kind, lock};
+use crate::plugins::{Available, Error, Kind};
 
 const RECORD: &str = "plugin.json";
 /// Default time for a new process to listen.
@@ -113,7 +114,7 @@ impl Installed {
     }
 
     pub(super) fn record(&self) -> Record {
-        lock(&self.record).clone()
+        self.record.lock().clone()
     }
 
     /// Replaces the record: on the disk, then in memory.
@@ -123,7 +124,7 @@ impl Installed {
         weft_proto::file::replace(&directory.join(RECORD), &serde_json::to_vec(&record)?)?;
         let parent = fs::File::open(directory.parent().unwrap_or(directory))?;
         weft_proto::file::blocking(|| parent.sync_all())?;
-        *lock(&self.record) = record;
+        *self.record.lock() = record;
         Ok(())
     }
 
@@ -139,7 +140,7 @@ impl Installed {
 
     pub(super) fn set_state(&self, state: State) {
         let is_available = matches!(state, State::Starting | State::Listening);
-        let kinds = lock(&self.record).config.kinds();
+        let kinds = self.record.lock().config.kinds();
         self.state.send_replace(state);
         self.available.send_if_modified(|all| {
             let before = all.len();
@@ -150,11 +151,11 @@ impl Installed {
     }
 
     pub(in crate::plugins) fn implements(&self, kind: Kind) -> bool {
-        lock(&self.record).config.kinds().contains(&kind)
+        self.record.lock().config.kinds().contains(&kind)
     }
 
     pub(in crate::plugins) fn address(&self) -> Address {
-        Address::Unix(self.paths.sockets.join(&lock(&self.record).config.interface.socket))
+        Address::Unix(self.paths.sockets.join(&self.record.lock().config.interface.socket))
     }
 
     /// Waits for a plugin that is starting.

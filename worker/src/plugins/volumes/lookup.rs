@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use weft_model::spec::check_volume_name;
 use weft_worker_runtime::volumes::{Record, Volume};
 
-use super::{Pairs, VolumeDrivers, lock};
+use super::{Pairs, VolumeDrivers};
 use crate::plugins::{Error, Kind, Plugin};
 
 /// How long a caller waits for a plugin.
@@ -132,7 +132,7 @@ impl VolumeDrivers {
         F: Future<Output = Result<T, Error>> + Send + 'static,
     {
         let silent = format!("volume plugin {driver} does not reply");
-        if lock(&self.0.late).contains(driver) {
+        if self.0.late.lock().contains(driver) {
             return Err(silent);
         }
         let (me, driver) = (self.clone(), driver.to_owned());
@@ -141,11 +141,11 @@ impl VolumeDrivers {
         if let Ok(reply) = timeout(PATIENCE, &mut asked).await {
             return reply.map_err(|error| error.to_string());
         }
-        lock(&self.0.late).insert(driver.clone());
+        self.0.late.lock().insert(driver.clone());
         weft_proto::task::spawn(async move {
             // Nobody waits for the reply any more.
             let _ = timeout(LATE_MAX, asked).await;
-            lock(&me.0.late).remove(&driver);
+            me.0.late.lock().remove(&driver);
         });
         Err(silent)
     }

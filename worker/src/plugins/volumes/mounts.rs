@@ -11,7 +11,7 @@ use weft_worker_runtime::ContainerId;
 use weft_worker_runtime::volumes::{PluginMount, failed, random_name};
 
 use super::{
-    Error, VolumeDrivers, lock,
+    Error, VolumeDrivers,
     lookup::{Reply, Request},
 };
 use crate::plugins::{self, Plugin};
@@ -63,8 +63,8 @@ impl VolumeDrivers {
         for volume in self.0.volumes.of_plugins() {
             for container in self.containers(&volume.name) {
                 match running.contains(container.as_str()) {
-                    true => lock(&self.0.active).insert((container, volume.name.clone())),
-                    false => lock(&self.0.due).insert(volume.name.clone()),
+                    true => self.0.active.lock().insert((container, volume.name.clone())),
+                    false => self.0.due.lock().insert(volume.name.clone()),
                 };
             }
         }
@@ -89,10 +89,10 @@ impl VolumeDrivers {
         let (plugin, file) =
             (self.plugin(driver).await?, self.0.volumes.mounts_of(name).join(container));
         let pair = (container.to_owned(), name.to_owned());
-        lock(&self.0.active).remove(&pair);
+        self.0.active.lock().remove(&pair);
         // First, because many plugins only count mounts, and take a late Unmount for the new one.
         let calling = joined(self.spawn_unmount(name, self.lock(name).await), &file).await?;
-        lock(&self.0.active).insert(pair);
+        self.0.active.lock().insert(pair);
         let (name, path) = (name.to_owned(), file.clone());
         // A task of its own, so that Unmount cannot overtake the call.
         let mount = weft_proto::task::spawn(async move {
@@ -106,14 +106,14 @@ impl VolumeDrivers {
     /// unmounted later.
     pub async fn release(&self, container: &str) {
         let mut names = Vec::new();
-        lock(&self.0.active).retain(|(user, name)| {
+        self.0.active.lock().retain(|(user, name)| {
             names.extend((user == container).then(|| name.clone()));
             user != container
         });
         if names.is_empty() {
             return;
         }
-        lock(&self.0.due).extend(names.iter().cloned());
+        self.0.due.lock().extend(names.iter().cloned());
         let mut tasks = Vec::new();
         for name in names {
             let me = self.clone();
@@ -131,7 +131,7 @@ impl VolumeDrivers {
     /// Repeats the Unmount calls that plugins have missed.
     pub async fn run(self) {
         loop {
-            let due = lock(&self.0.due).clone();
+            let due = self.0.due.lock().clone();
             for name in due {
                 if let Ok(calling) = self.lock_of(&name).try_lock_owned() {
                     // The volume stays due after a failure.
@@ -153,15 +153,15 @@ impl VolumeDrivers {
 
     /// Ends the mounts of a volume that no container uses. The caller holds the volume's lock.
     pub(super) async fn unmount_ended(&self, name: &str) -> Result<(), Error> {
-        lock(&self.0.due).remove(name);
+        self.0.due.lock().remove(name);
         for container in self.containers(name) {
-            if lock(&self.0.active).contains(&(container.clone(), name.to_owned())) {
+            if self.0.active.lock().contains(&(container.clone(), name.to_owned())) {
                 continue;
             }
             if let Err(error) =
                 self.unmount(name, &self.0.volumes.mounts_of(name).join(container)).await
             {
-                lock(&self.0.due).insert(name.to_owned());
+                self.0.due.lock().insert(name.to_owned());
                 return Err(error);
             }
         }
