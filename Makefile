@@ -8,7 +8,7 @@ PREFIX ?= /usr/local
 UNIT_DIR ?= /etc/systemd/system
 DEMO := deploy/demo/demo.sh
 
-.PHONY: help root setup setup-lab setup-deb build release demo demo-shell demo-down lab-vms lab-shell test check docs fix bench soak interop mutants fuzz deb dist install uninstall
+.PHONY: help root setup build release demo demo-shell demo-down lab-vms lab-shell test check docs fix bench soak interop mutants fuzz deb dist install uninstall
 
 # Optimizing one of the large crates takes up to 3.7 GB of memory, and cargo would do several at once.
 release deb dist: export CARGO_BUILD_JOBS ?= $(shell awk '/^MemTotal:/ { print ($$2 < 7e6 ? 1 : $$2 < 14e6 ? 2 : "default") }' /proc/meminfo 2>/dev/null || echo default)
@@ -16,14 +16,11 @@ release deb dist: export CARGO_BUILD_JOBS ?= $(shell awk '/^MemTotal:/ { print (
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-setup: ## Install missing tools with apt
+setup: ## Install the missing tools of the build and the demo with apt
 	@deploy/setup.sh
 
-setup-lab:
-	@deploy/setup.sh lab
-
-setup-deb:
-	@deploy/setup.sh deb
+setup-%:
+	@deploy/setup.sh $*
 
 # With the workspace and a test selected, cargo gives the libraries the features that they have in `make test`.
 build: ## Build the binary, target/debug/weft
@@ -41,19 +38,19 @@ demo-shell: ## Open a shell on a host of the demo (HOST=n1)
 demo-down: ## Remove the demo
 	@$(DEMO) down
 
-lab-vms: root setup-lab build ## Start a cluster of virtual machines (VMS=3)
+lab-vms: root setup-vms build ## Start a cluster of virtual machines (VMS=3)
 	@deploy/lab-vms.sh
 
-lab-shell: root setup-lab build ## The same, then open a shell on the first machine
+lab-shell: root setup-vms build ## The same, then open a shell on the first machine
 	@deploy/lab-vms.sh shell
 
-test: root setup-lab ## Run the tests (as root; T=FILTER for some of them)
+test: root setup-test ## Run the tests (as root; T=FILTER for some of them)
 	$(CARGO) nextest run --workspace $(T) </dev/null
 
-soak: root setup-lab ## Run the long tests (PART=NAME for one part, PART=list for the names, T=FILTER for single tests)
+soak: root setup-soak ## Run the long tests (PART=NAME for one part, PART=list for the names, T=FILTER for single tests)
 ifdef T
 	@deploy/setup.sh deb
-	WEFT_SOAK=1 $(CARGO) nextest run --workspace --profile soak --cargo-profile soak --run-ignored all $(T) </dev/null
+	WEFT_SOAK=1 $(CARGO) nextest run --workspace --profile soak --cargo-profile soak --features weft/jemalloc --run-ignored all $(T) </dev/null
 else
 	@deploy/soak.sh $(PART)
 endif
@@ -61,10 +58,10 @@ endif
 root:
 	@[ "$$(id -u)" = 0 ] || { echo "error: tests and labs create network namespaces and need root" >&2; exit 1; }
 
-interop: setup-lab ## Test with docker-py, Traefik, Podman, Nomad, libvirt and a real Swarm (needs micromamba)
+interop: setup-soak ## Test with docker-py, Traefik, Podman, Nomad, libvirt and a real Swarm (needs micromamba)
 	@deploy/interop.sh
 
-check: setup ## Check scripts (shellcheck, ruff, mypy), licences, formatting, lints and the architecture
+check: ## Check scripts (shellcheck, ruff, mypy), licences, formatting, lints and the architecture
 	@deploy/lint.sh
 	@deploy/deny.sh licenses bans sources
 	$(CARGO) fmt --all --check
@@ -82,13 +79,13 @@ fix: ## Format, and apply suggestions of the linter
 	$(CARGO) clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 	$(CARGO) fmt --all
 
-mutants: setup ## Check that the simulation finds planted bugs (needs Python 3.11)
+mutants: setup-build ## Check that the simulation finds planted bugs (needs Python 3.11)
 	@tests/mutants/run.py
 
-fuzz: setup ## Fuzz all parsers (FUZZ_SECONDS=60 each, TARGET=name for one)
+fuzz: setup-build ## Fuzz all parsers (FUZZ_SECONDS=60 each, TARGET=name for one)
 	@deploy/fuzz.sh
 
-bench: setup ## Run the benchmarks and update docs/reference/benchmarks.md
+bench: setup-bench ## Run the benchmarks and update docs/reference/benchmarks.md
 	@deploy/bench.sh
 
 deb: setup-deb ## Build the Debian package, target/debian/weft_*.deb (DEBIAN=11: for that release and later)

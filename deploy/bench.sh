@@ -13,7 +13,7 @@ read -ra figures <<<"${FIGURES:-}"
 # Returns whether FIGURES selects a benchmark.
 wanted() { [ ${#figures[@]} -eq 0 ] || [[ " ${figures[*]} " == *" $1 "* ]]; }
 
-if wanted labs || wanted wireguard || wanted edge || wanted first-answer; then deploy/setup.sh lab; fi
+if wanted labs || wanted wireguard || wanted edge || wanted first-answer; then deploy/setup.sh soak; fi
 export WEFT_LAB_CACHE=${WEFT_LAB_CACHE:-$PWD/target/lab}
 needs=(iperf3:iperf3 dnsperf:dnsperf)
 if wanted encrypted || wanted engine || wanted anywhere; then needs+=(ethtool:ethtool ping:iputils-ping); fi

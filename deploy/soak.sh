@@ -40,6 +40,9 @@ done
 for name; do
   [ -n "${filters[$name]:-}" ] || { printf 'error: unknown part %s\nhint: %s\n' "$name" "${parts[*]%% *}" >&2 && exit 2; }
 done
+# The optimized build has the allocator of releases.
+build=(--cargo-profile "${PROFILE:-soak}")
+[ "${PROFILE:-}" = dev ] || build+=(--features weft/jemalloc)
 code=0
 for name; do
   echo "part: $name"
@@ -52,7 +55,7 @@ for name; do
   if [ "$name" = rest ]; then empty=pass; else empty=fail; fi
   [ "$name" != packages ] || deploy/setup.sh deb
   [ "$name" != upgrades ] || deploy/release.sh
-  WEFT_SOAK=1 cargo nextest run --workspace --profile soak --cargo-profile "${PROFILE:-soak}" --run-ignored $ignored \
+  WEFT_SOAK=1 cargo nextest run --workspace --profile soak "${build[@]}" --run-ignored $ignored \
     --no-tests $empty -E "${filters[$name]}" </dev/null || code=1
 done
 exit $code

@@ -116,7 +116,7 @@ done
 # Only a host of the first two releases keeps its routes to overlay networks.
 [[ $stored = */0.[12].0 ]] && routes=yes || routes=no
 overlay=$(on 1 sh -c 'weft network ls -qf driver=overlay | xargs weft network inspect' | grep -om1 '"10\.[0-9.]*/[0-9]*' | tr -d '"')
-has_routes() { if on 1 ip route | grep -qF "$overlay"; then [ $routes = yes ]; else [ $routes = no ]; fi; }
+has_routes() { if on 1 ip route | grep -qF "$overlay"; then [ "$routes" = yes ]; else [ "$routes" = no ]; fi; }
 eventually has_routes
 on 1 grep -q "$(weft --version | cut -d' ' -f2)" /var/lib/weft/format.json
 # The keys expire in February 2028.

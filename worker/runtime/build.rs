@@ -10,7 +10,7 @@ use std::process::{Command, ExitCode};
 const FLAGS: [&str; 4] = ["-C", "target-feature=+crt-static", "-C", "relocation-model=static"];
 
 fn main() -> ExitCode {
-    for watched in ["build.rs", "../shim/src", "../shim/Cargo.toml", "../../Cargo.toml"] {
+    for watched in ["build.rs", "../shim/src", "../shim/Cargo.toml"] {
         println!("cargo::rerun-if-changed={watched}");
     }
     match build() {

@@ -125,7 +125,7 @@ pub fn python(modules: &str) -> &'static str {
     let said = Command::new(PYTHON).args(["-c", &format!("import {modules}")]).output();
     assert!(
         said.as_ref().is_ok_and(|said| said.status.success()),
-        "{PYTHON} cannot import {modules}: {said:?}\nhint: deploy/setup.sh lab"
+        "{PYTHON} cannot import {modules}: {said:?}\nhint: deploy/setup.sh test"
     );
     PYTHON
 }
@@ -135,7 +135,7 @@ pub fn nginx() -> &'static str {
     ["/usr/local/lib/weft-tests/servers/usr/sbin/nginx", "/usr/sbin/nginx"]
         .into_iter()
         .find(|path| Path::new(path).exists())
-        .expect("nginx is missing: deploy/setup.sh lab")
+        .expect("nginx is missing: deploy/setup.sh test")
 }
 
 /// Returns the path of a program of this workspace, which is built with the tests.

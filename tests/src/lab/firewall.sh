@@ -4,7 +4,7 @@
 set -eu
 from=/usr/local/lib/weft-tests/firewalls
 own=/run/firewall
-[ -d $from ] || { echo "$from is missing: run deploy/setup.sh lab" >&2; exit 1; }
+[ -d $from ] || { echo "$from is missing: run deploy/setup.sh test" >&2; exit 1; }
 mount -t tmpfs -o mode=755 none /run
 mkdir -p /run/dbus $own/bin $own/lib/ufw
 cp -r $from/etc $own

@@ -110,7 +110,7 @@ impl Pebble<'_> {
     fn curl(&self, words: &str) {
         let dir = self.dir.display();
         let script = format!("cd {dir} && curl -fsS --noproxy '*' --cacert server.pem {words}");
-        eventually("pebble answers (deploy/setup.sh lab installs it)", TIMEOUT, || {
+        eventually("pebble answers (deploy/setup.sh test installs it)", TIMEOUT, || {
             self.lab.outside(&script).text()
         });
     }

@@ -7,7 +7,7 @@
 set -eu
 name=$1 keys=$2 state=$3 run=$4
 programs=/usr/local/lib/weft-tests/logins/usr
-[ -d $programs ] || { echo "sshd is missing: deploy/setup.sh lab" >&2; exit 1; }
+[ -d $programs ] || { echo "sshd is missing: deploy/setup.sh test" >&2; exit 1; }
 
 own=${state%/*}/system
 mkdir "$own"

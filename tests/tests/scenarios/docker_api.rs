@@ -3,7 +3,7 @@
 use weft_tests::{Host, Lab, Registry, weft_binary};
 
 /// Debian's docker and prometheus, as `make test` unpacks them.
-pub const CLIENTS: &str = "/usr/local/lib/weft-tests/usr/bin";
+pub const CLIENTS: &str = "/usr/local/lib/weft-tests/clients/usr/bin";
 /// Environment variable with a directory of other releases of the clients.
 pub const OTHER_CLIENTS: &str = "WEFT_TEST_CLIENTS";
 

@@ -52,7 +52,7 @@ fn cluster(program: &Path) -> Lab {
 /// Returns a function that takes a step with the command line of `client`.
 fn player(lab: &Lab, client: &Path) -> impl Fn(&str) -> (BTreeSet<String>, Output) {
     let setup = format!(
-        "cd {}; export HOME=$PWD PATH={}:/usr/local/lib/weft-tests/usr/bin:$PATH DOCKER_HOST=unix://{}/docker.sock
+        "cd {}; export HOME=$PWD PATH={}:/usr/local/lib/weft-tests/clients/usr/bin:$PATH DOCKER_HOST=unix://{}/docker.sock
          N2={} IMAGE={} ARCHIVE={} PEER={}{FUNCTIONS}",
         lab.dir().display(),
         client.parent().unwrap().display(),

@@ -87,7 +87,7 @@ fn prometheus_rules_fire_for_a_failed_job_and_for_silence() {
         let file = lab.dir().join("test.yml");
         fs::write(&file, json!({ "rule_files": [RULES], "tests": [{ "interval": "1m", "input_series": series, "promql_expr_test": [check] }] }).to_string()).unwrap();
         host.sh(&format!(
-            "/usr/local/lib/weft-tests/usr/bin/promtool test rules {}",
+            "/usr/local/lib/weft-tests/clients/usr/bin/promtool test rules {}",
             file.display()
         ))
         .text()
@@ -124,7 +124,7 @@ fn prometheus_rules_fire_for_a_failed_job_and_for_silence() {
         let test = json!({ "interval": "1m", "input_series": series, "promql_expr_test": [check] });
         let file = lab.dir().join("open.yml");
         fs::write(&file, json!({ "rule_files": [RULES], "tests": [test] }).to_string()).unwrap();
-        let promtool = "/usr/local/lib/weft-tests/usr/bin/promtool";
+        let promtool = "/usr/local/lib/weft-tests/clients/usr/bin/promtool";
         host.sh(&format!("{promtool} test rules {}", file.display())).text()
     };
     let leader = ("weft_problems{instance='b'}", "_x7 0+0x5");

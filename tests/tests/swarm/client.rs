@@ -14,7 +14,7 @@ use weft_tests::{Output, TIMEOUT, eventually};
 use crate::cluster::{HOSTS, SERVICE};
 
 /// Debian's client, as `make test` unpacks it.
-const CLIENT: &str = "/usr/local/lib/weft-tests/usr/bin/docker";
+const CLIENT: &str = "/usr/local/lib/weft-tests/clients/usr/bin/docker";
 /// Time without a change after which a cluster has settled.
 const QUIET: Duration = Duration::from_secs(3);
 /// The same if a task or an update is under way, which may never end.

@@ -27,7 +27,7 @@ def find(pattern):
     for root in ROOTS:
         if found := sorted(root.glob(pattern)):
             return found[-1]
-    sys.exit(f"error: {pattern} is missing\nhint: deploy/setup.sh lab")
+    sys.exit(f"error: {pattern} is missing\nhint: deploy/setup.sh test")
 
 
 def inside(path):
