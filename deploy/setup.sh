@@ -132,7 +132,7 @@ if wants test; then
   if [ ! -d $programs/clients ]; then
     update
     # Debian 13 has the docker command in a package of its own.
-    if apt-get download --print-uris docker-cli >/dev/null 2>&1; then docker=docker-cli; else docker=docker.io; fi
+    if apt-get download --print-uris docker-cli >/dev/null 2>&1; then docker='docker-cli'; else docker='docker.io'; fi
     unpack clients $docker prometheus
   fi
   unpack servers --depends postgresql nginx redis-tools python3-psycopg2
