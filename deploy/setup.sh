@@ -43,7 +43,7 @@ if wants test; then
   needs+=(
     faketime:faketime ovs-vsctl:openvswitch-switch git:git ssh:openssh-client dbus-daemon:dbus dhcpcd:dhcpcd-base
     ctr:containerd dockerd:docker.io curl:curl mke2fs:e2fsprogs docker-compose:docker-compose modprobe:kmod
-    /etc/protocols:netbase
+    buildah:buildah /etc/protocols:netbase
   )
   /usr/bin/python3 -c 'from docker import from_env' 2>/dev/null || missing+=(python3-docker)
   /usr/bin/python3 -c 'import dbus, gi, nftables' 2>/dev/null || missing+=(python3-dbus python3-gi python3-nftables)
@@ -57,7 +57,7 @@ if wants vms; then
   )
 fi
 if wants soak; then
-  needs+=(buildah:buildah keepalived:keepalived tshark:tshark)
+  needs+=(keepalived:keepalived tshark:tshark)
   # Ubuntu has Chromium only as a snap, which cannot run in the lab.
   if grep -qx ID=debian /etc/os-release; then needs+=(chromium:chromium chromedriver:chromium-driver); fi
 fi

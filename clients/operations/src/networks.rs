@@ -171,7 +171,7 @@ mod tests {
     fn short_prefix_requires_a_manager() {
         let own = || Ok(network("shop", OWN));
         let silent = || Err(Status::unavailable("no leader"));
-        let alone = || Err(Status::failed_precondition("this node is not part of a cluster"));
+        let alone = || Err(weft_proto::convert::status::no_cluster(""));
         assert_eq!(scope("ab", own(), silent()), Err(Code::Unavailable));
         assert_eq!(scope("ab", own(), alone()), Ok(NetworkScope::Node));
         assert_eq!(scope("ab", own(), Err(Status::not_found("none"))), Ok(NetworkScope::Node));

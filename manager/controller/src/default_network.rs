@@ -80,7 +80,7 @@ mod tests {
         let is_told = |used, default_network| {
             notice(&cluster(used), &ServiceSpec { default_network, ..web() }).is_some()
         };
-        let all = &["10.0.0.0/9", "10.128.0.0/9", "198.19.0.0/16"][..];
+        let all = &["10.0.0.0/9", "10.128.0.0/9", "198.18.0.0/15"][..];
         assert!(is_told(all, DefaultNetwork::Allowed));
         assert!(!is_told(all, DefaultNetwork::Declined));
         assert!(!is_told(&[], DefaultNetwork::Allowed));

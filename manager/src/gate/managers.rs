@@ -19,7 +19,7 @@ const PATIENCE: Duration = Duration::from_secs(2);
 /// The managers according to a node's assignments.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KnownManagers {
-    /// `None` if the assignments do not name them, as those of a leader before 0.3.0.
+    /// `None` while the node has no assignments that name them.
     pub ids: Option<BTreeSet<NodeId>>,
     /// Whether a leader has sent the assignments since the daemon's start. Saved ones may list a
     /// manager that was removed while this node was off.

@@ -299,12 +299,11 @@ async fn simultaneous_changes_are_sent_together_and_unrelated_ones_skipped() {
     let fixture = Fixture::new();
     let (mut worker, _, complete) = fixture.connected().await;
     worker.say(FromWorker::Applied(complete.results_in)).await;
-    for value in ["a", "b", "c"] {
-        let spec = NodeSpec { labels: [("l".into(), value.into())].into(), ..NodeSpec::default() };
-        fixture.store.write(Command::UpdateNode { id: WORKER, expect: None, spec });
+    for byte in 1..=3 {
+        fixture.store.write(Command::RotateToken { role: Role::Worker, secret: [byte; 16] });
     }
     let told = timeout(Duration::from_secs(5), worker.from_manager.recv()).await;
-    assert!(told.is_err(), "labels are not told");
+    assert!(told.is_err(), "tokens are not told");
     // There was nothing to apply, so the node has applied the newest revision.
     assert_eq!(fixture.sessions.applied(WORKER), Some(fixture.store.view().revision()));
     fixture.store.set_roles(&[Role::Manager, Role::Worker, Role::Manager]);

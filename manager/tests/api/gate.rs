@@ -393,6 +393,7 @@ async fn a_worker_accepts_container_calls_forwarded_by_managers() {
         let note = serde_json::json!({
             "credential": {"Certificate": {
                 "holder": holder, "name": "alice", "cluster": members.node.cluster.to_string(), "issued": 1,
+                "serial": "1",
             }},
             "source": null,
             "asked": null,

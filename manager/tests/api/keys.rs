@@ -77,6 +77,12 @@ async fn until_known(session: &mut Session, wanted: &[PublicKey]) {
     }
 }
 
+/// Returns the keys by which relays know the node.
+fn own_keys(session: &Session) -> Vec<PublicKey> {
+    let Some(Item::Node(node)) = session.assignments.items.get(&Key::Node) else { return vec![] };
+    node.relaying.as_ref().map(|relaying| relaying.own.keys.clone()).unwrap_or_default()
+}
+
 fn generations(session: &Session) -> Vec<u64> {
     let Some(Item::Node(node)) = session.assignments.items.get(&Key::Node) else { return vec![] };
     node.tunnel.clone().map(|tunnel| tunnel.generations).unwrap_or_default()
@@ -117,6 +123,9 @@ async fn a_key_rotation_waits_for_all_affected_nodes() {
         first.next().await.unwrap();
     }
     say(&first, 1, &[1, 2]).await;
+    while own_keys(&first) != [key(1, 1), key(1, 2)] {
+        first.next().await.unwrap();
+    }
     // The other node has not read its assignments yet, so it blocks the rotation. A repeated
     // request has no effect.
     let waits = wait_for("the next key", || async {

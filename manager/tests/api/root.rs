@@ -48,9 +48,6 @@ async fn root_rotation_keeps_streams_open_and_refuses_old_certificates() {
     let key = NodeKey::generate().unwrap();
     let late =
         first.join_request(&key, Role::Worker, &describe("x", "127.0.0.1:9".parse().unwrap()));
-    let (what, _) = refused(rotate(&first, Default::default()).await, Code::FailedPrecondition);
-    assert!(what.contains("rotation of the root certificate needs Weft"), "{what}");
-    assert!(what.contains("away runs 0"), "{what}");
     for node in [&first, &worker, &away] {
         report_certificate(node, &first).await;
     }

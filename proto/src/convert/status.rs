@@ -268,7 +268,7 @@ mod tests {
         let bare = with_default_reason(Status::new(state, "this node is not part of a cluster"));
         assert_eq!(known(&bare), (None, false, false));
         let limited = elsewhere(state, "this node is not a manager, and sees only itself", "m");
-        assert_eq!(known(&limited), (Some(Reason::OtherNode), true, false));
+        assert_eq!(known(&limited), (Some(Reason::OtherNode), false, false));
         assert_eq!(subject_of(&Status::invalid_argument("service web: invalid --user")), None);
     }
 

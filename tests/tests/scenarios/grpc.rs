@@ -57,9 +57,8 @@ fn line_of_the_manual_generates_a_client() {
     let script = format!(
         "python() {{ {} \"$@\"; }}; ln -s {root}/proto; {line}
          python -c 'from weft.v1 import api_pb2, api_pb2_grpc, types_pb2'
-         {line} proto/weft/v1/{{fault,schedule,service_actions}}.proto
-         python -c 'from weft.v1 import fault_pb2 as a, schedule_pb2 as b, service_actions_pb2 as c; \
-             a.FaultSpec, b.Schedule, c.RunServiceRequest'",
+         {line} proto/weft/v1/fault.proto
+         python -c 'from weft.v1 import fault_pb2; fault_pb2.FaultSpec'",
         python("grpc_tools")
     );
     let mut bash = std::process::Command::new("bash");

@@ -466,10 +466,8 @@ fn request_id_is_valid_for_one_request_only() {
     let other = state.apply(4, &rotate(named(Some(Digest(2))), 2));
     assert_eq!(other.results, [Err(Rejected::OtherRequest)]);
     assert_eq!(state.cluster().unwrap().tokens.worker, [1; 16]);
-    // Log entries and snapshots from before digests were introduced.
+    // An ID that depends on the content comes without a digest.
     assert_eq!(state.apply(5, &rotate(named(None), 3)), first);
-    let old: Named = rmp_serde::from_slice(&rmp_serde::to_vec_named(&id).unwrap()).unwrap();
-    assert_eq!(old, Named::from(id.clone()));
     let new = named(Some(Digest(u64::MAX))).unwrap();
     let read: Named = rmp_serde::from_slice(&rmp_serde::to_vec_named(&new).unwrap()).unwrap();
     assert_eq!(read, new);

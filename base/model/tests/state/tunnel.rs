@@ -299,7 +299,7 @@ fn keys_of_a_removed_node_are_deleted_everywhere() {
 }
 
 #[test]
-fn encryption_and_port_cannot_change_while_the_network_exists() {
+fn encryption_cannot_change_while_the_network_exists_but_the_port_can() {
     let mut world = World::new();
     world.network("").unwrap();
     assert!(world.state.network(NET).unwrap().encrypted);
@@ -319,10 +319,8 @@ fn encryption_and_port_cannot_change_while_the_network_exists() {
         expect: None,
         spec: ClusterSpec { wireguard_port: port, ..ClusterSpec::default() },
     };
-    let refused = world.apply(port(4500)).unwrap_err();
-    assert!(refused.to_string().contains("network net is encrypted"), "{refused}");
-    world.done(Command::RemoveNetwork { id: NET });
     world.done(port(4500));
+    assert_eq!(world.state.cluster().unwrap().spec.wireguard_port, 4500);
 }
 
 #[test]
@@ -428,7 +426,7 @@ proptest! {
 }
 
 #[test]
-fn relays_exist_only_with_a_closed_node() {
+fn workers_stand_by_as_relays_unless_a_node_is_closed() {
     let mut world = World::new();
     world.network("true").unwrap();
     (1..=3).for_each(|node| world.say(node, [(1, key(node, 1, 0))]));
@@ -452,10 +450,12 @@ fn relays_exist_only_with_a_closed_node() {
         }
         after
     };
-    assert_eq!(describe(1, false), [None, None, None]);
+    let all_stand_by = [[2, 3], [1, 3], [1, 2]]
+        .map(|others| Some(Vec::from(others.map(|number| (number, true, false)))));
+    assert_eq!(describe(1, false), all_stand_by);
     let [relay, open, closed] = describe(3, true).map(Option::unwrap);
     assert_eq!(relay, [(2, false, false), (3, false, true)]);
     assert_eq!(open, [(1, true, false), (3, false, true)]);
     assert_eq!(closed, [(1, true, false), (2, false, false)]);
-    assert_eq!(describe(3, false), [None, None, None]);
+    assert_eq!(describe(3, false), all_stand_by);
 }

@@ -261,7 +261,10 @@ fn volume_without_a_binding_is_bound_where_its_task_has_run() {
 fn services_keep_the_copies_that_they_have_used_without_a_binding() {
     let mut world = world(2);
     world.other(1, 1, with_data);
-    world.web(1, with_data);
+    world.web(1, |spec| {
+        with_data(spec);
+        spec.networks.clear();
+    });
     let services = Vec::from_iter(world.state.services().map(|service| service.id));
     for (number, service) in (1..).zip(services) {
         let (task, node) = (weft_model::TaskId::from_bytes([number; 32]), node_id(number));

@@ -76,11 +76,13 @@ async fn a_managers_stream_on_a_worker_ends_with_its_demotion() {
 async fn a_stream_of_an_unknown_manager_ends_when_the_state_is_newer_than_its_certificate() {
     let members = Members::new().await;
     let mut peer = members.certificate(Manager, NodeId::from_bytes([9; 32]));
-    peer.not_before = SystemTime::now() + Duration::from_secs(60) - BACKDATE;
+    // The leader would set back a state that is 5 seconds ahead of its clock.
+    let issued = Duration::from_secs(4);
+    peer.not_before = SystemTime::now() + issued - BACKDATE;
     let raft = get("/weft.v1.RaftService/Exchange").extension(from(peer, Signer::default()));
     let mut stream = open(&members.gate(), raft).await.unwrap();
     assert_eq!(end_of(&mut stream), None);
-    let now = SystemClock.now() + Duration::from_secs(61);
+    let now = SystemClock.now() + issued;
     let proposal = Proposal { request: None, now, commands: Vec::new(), note: None };
     members.node.manager().store().propose(proposal).await.unwrap();
     let code = wait_for("the end of the stream", || std::future::ready(end_of(&mut stream))).await;

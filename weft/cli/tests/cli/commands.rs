@@ -70,6 +70,8 @@ fn blue() -> Network {
             task_id: id("d"),
             service_id: id("5"),
             node_id: id("1"),
+            node_hostname: "n1".into(),
+            data_path_addr: "10.9.0.1".into(),
             addresses: vec!["10.0.1.3/24".into()],
             mac_address: "02:42:0a:00:01:03".into(),
             ..Default::default()

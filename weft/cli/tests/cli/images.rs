@@ -273,7 +273,10 @@ async fn login_and_logout() {
 
 #[tokio::test]
 async fn run_pulls_missing_images() {
-    let missing = || Status::not_found("No such image: nginx:latest");
+    let missing = || {
+        let status = Status::not_found("No such image: nginx:latest");
+        weft_proto::convert::status::missing_image(status, "nginx:latest")
+    };
     let name = "docker.io/library/nginx:latest";
     let daemon = Daemon::start();
     daemon.fake.state().refuse.push_back(missing());

@@ -8,3 +8,4 @@ mod fake;
 mod images;
 mod round_trip;
 mod run;
+mod usage;

@@ -119,7 +119,7 @@ fn new_directory_gets_only_the_present_format() {
 #[test]
 fn newer_or_damaged_format_is_refused_and_nothing_changes() {
     for (text, message) in [
-        (r#"{"format": 99, "release": "7.1.0", "more": 1}"#, "has format 99 of Weft 7.1.0"),
+        (r#"{"format": 99, "release": "7.1.0", "more": 1}"#, "has format 99 of Weft \"7.1.0\""),
         ("", "format.json is damaged"),
     ] {
         let dir = unpacked("0.1.0");

@@ -2,7 +2,10 @@
 
 use tokio_stream::StreamExt;
 use tonic::{Status, Streaming};
-use weft_proto::v1::{image_service_server::ImageService, volume_service_server::VolumeService, *};
+use weft_proto::v1::{
+    image_service_server::ImageService, service_image_service_server::ServiceImageService,
+    volume_service_server::VolumeService, *,
+};
 
 use super::{BoxStream, Fake, State, stream};
 
@@ -18,6 +21,15 @@ fn find<'a>(state: &'a State, name: &str) -> Result<&'a (Image, String), Status>
     });
     found.ok_or_else(|| Status::not_found(format!("No such image: {name}")))
 }
+
+serve!(ServiceImageService, fake, {
+    fn resolve(request: ResolveImageRequest) -> ResolveImageResponse {
+        ResolveImageResponse::default()
+    }
+    fn list_volumes(request: ImageVolumesRequest) -> ImageVolumesResponse {
+        ImageVolumesResponse::default()
+    }
+});
 
 serve!(ImageService, fake, {
     type PullStream = BoxStream<PullImageResponse>;

@@ -50,6 +50,7 @@ use weft_proto::v1::{
     local_network_service_server::{LocalNetworkService, LocalNetworkServiceServer},
     network_service_server::{NetworkService, NetworkServiceServer},
     node_service_server::{NodeService, NodeServiceServer},
+    service_image_service_server::ServiceImageServiceServer,
     service_service_server::{ServiceService, ServiceServiceServer},
     task_service_server::{TaskService, TaskServiceServer},
     volume_service_server::VolumeServiceServer,
@@ -174,6 +175,7 @@ impl Daemon {
             .add_service(TaskServiceServer::new(fake.clone()))
             .add_service(ContainerServiceServer::new(fake.clone()))
             .add_service(ImageServiceServer::new(fake.clone()))
+            .add_service(ServiceImageServiceServer::new(fake.clone()))
             .add_service(VolumeServiceServer::new(fake.clone()))
             .add_service(WatchServiceServer::new(fake.clone()));
         let server = tokio::spawn(async move {
