@@ -15,7 +15,7 @@ use weft_proto::{
 
 use crate::{
     cluster::client,
-    support::{Node, PATIENCE, describe, list_nodes, refused, refused_for, wait_for, wire},
+    support::{Node, PATIENCE, describe, list_nodes, refused_for, wait_for, wire},
 };
 
 /// Reports the node's current certificate to the managers.

@@ -196,6 +196,7 @@ fn external_namespaces_and_a_service_reach_each_other_by_name() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn external_namespace_on_a_manager_is_a_backend_of_a_service() {
     let lab = Lab::cluster("attach-service", 1, 1);
     attachable(&lab);
@@ -253,6 +254,7 @@ fn external_namespace_on_a_manager_is_a_backend_of_a_service() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn external_namespace_is_unaffected_by_a_daemon_crash() {
     let lab = Lab::cluster_with_real_timers("attach-restart", 1, 1);
     attachable(&lab);
@@ -286,6 +288,7 @@ fn external_namespace_is_unaffected_by_a_daemon_crash() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn daemon_crash_during_attach_leaves_it_complete_or_undone() {
     let lab = Lab::cluster_with_real_timers("attach-killed", 1, 1);
     attachable(&lab);
@@ -357,6 +360,7 @@ fn daemon_crash_during_attach_leaves_it_complete_or_undone() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn detach_without_a_manager_completes_when_one_returns() {
     let lab = Lab::cluster_with_real_timers("attach-alone", 1, 1);
     attachable(&lab);

@@ -122,6 +122,7 @@ fn manager_is_locked_after_a_restart_until_it_is_unlocked() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn locked_cluster_is_recovered_with_its_unlock_key() {
     let lab = Lab::new("lockedout", 2);
     let (first, other) = (lab.host(1), lab.host(2));

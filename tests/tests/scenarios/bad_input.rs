@@ -122,6 +122,7 @@ const OTHERS: &[Case<'static>] = &[
 ];
 
 #[test]
+#[ignore = "soak: takes over half a minute"]
 fn cluster_refuses_invalid_input() {
     let lab = Lab::cluster("bad", 1, 0);
     invalid_values_have_specific_errors_and_change_nothing(&lab);

@@ -103,6 +103,7 @@ fn certificates_are_renewed_before_and_after_they_expire() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn cluster_works_after_the_clock_of_its_leader_was_a_year_ahead() {
     let lab = Lab::new("was-ahead", 1);
     let host = lab.host(1);

@@ -23,6 +23,7 @@ fn join(lab: &Lab, host: &Host) {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn refused_clone_takes_neither_the_links_nor_the_place_nor_the_volume_of_its_original() {
     let lab = Lab::cluster_with_real_timers("clone", 1, 1);
     let (manager, original) = (lab.host(1), lab.host(2));
@@ -69,6 +70,7 @@ fn clone_that_leaves_at_once_does_not_demote_its_original() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn clone_of_the_only_manager_gets_no_workers_while_the_original_restarts() {
     let lab = Lab::cluster_with_real_timers("clone-only", 1, 1);
     let (original, worker) = (lab.host(1), lab.host(2));

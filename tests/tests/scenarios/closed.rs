@@ -133,6 +133,7 @@ fn workers_behind_nat_are_called_through_every_manager() {
 }
 
 #[test]
+#[ignore = "soak: takes over half a minute"]
 fn office_joins_through_port_443_and_a_firewall_is_tested_port_by_port() {
     let lab = Lab::new("office", 4);
     let office = lab.site(2);

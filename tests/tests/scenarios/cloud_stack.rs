@@ -33,6 +33,7 @@ networks:
 ";
 
 #[test]
+#[ignore = "soak: takes over half a minute"]
 fn three_cloud_hosts_with_firewalld_serve_a_stack_from_harbor() {
     let lab = Lab::new("cloud-stack", 3);
     let _sites = [1, 2, 3].map(|n| cloud(&lab, &[(n, FIRST)]));

@@ -101,6 +101,7 @@ fn node_with_thousands_of_routes_and_addresses_joins() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn join_command_for_ipv6_works_as_printed() {
     let lab = Lab::started("six", 2);
     let said = lab.host(1).cli("cluster init --advertise-addr fd99::1").ok();
@@ -123,6 +124,7 @@ fn join_command_for_ipv6_works_as_printed() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn listen_and_advertise_addresses_of_init_and_join() {
     let lab = Lab::started("listen", 2);
     let (first, second) = (lab.host(1), lab.host(2));
@@ -210,6 +212,7 @@ fn node_is_reachable_after_its_address_changes() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn raft_log_reaches_a_manager_at_its_new_address() {
     let lab = Lab::cluster("moved-manager", 3, 0);
     eventually("all three managers vote", PATIENCE, || {
@@ -228,6 +231,7 @@ fn raft_log_reaches_a_manager_at_its_new_address() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn copy_of_a_node_is_rejected_and_can_join_as_a_new_node() {
     let lab = Lab::cluster_with_real_timers("copy", 1, 1);
     let (host, worker) = (lab.host(1), lab.host(2));
@@ -267,6 +271,7 @@ fn copy_of_a_node_is_rejected_and_can_join_as_a_new_node() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn worker_answers_read_requests_or_names_a_manager() {
     let lab = Lab::cluster_with_real_timers("worker-reads", 1, 2);
     let (manager, worker) = (lab.host(1), lab.host(2));

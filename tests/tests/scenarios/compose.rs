@@ -94,6 +94,7 @@ volumes: {named: }
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn names_addresses_namespaces_and_the_port_of_wireguard() {
     let lab = Lab::cluster("compose-networks", 1, 1);
     write(&lab, &format!("
@@ -137,6 +138,7 @@ networks:
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn cp_reaches_every_replica_and_ls_counts_them() {
     let lab = Lab::cluster("compose-cp", 1, 1);
     let image = lab.image();

@@ -39,6 +39,7 @@ fn all_reach_each_other(lab: &Lab) {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn cluster_has_nodes_of_either_ip_version_and_of_both() {
     let lab = Lab::started("families", 4);
     for n in 1..=3 {
@@ -113,6 +114,7 @@ fn manager_that_was_away_while_all_others_were_replaced_reconnects() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn public_address_follows_its_name() {
     let lab = Lab::started("public-name", 1);
     set_names(&lab, "198.51.100.1 home.test\n127.0.1.1 own.test\n");

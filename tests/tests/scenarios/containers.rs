@@ -93,6 +93,7 @@ fn task_containers_support_logs_ps_inspect_stop_and_kill() {
 }
 
 #[test]
+#[ignore = "soak: takes over half a minute"]
 fn task_containers_on_other_nodes_are_accessible() {
     let lab = Lab::cluster("across", 1, 2);
     let manager = lab.host(1);

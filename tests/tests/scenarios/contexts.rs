@@ -15,6 +15,7 @@ pub fn laptop_of(lab: &Lab) -> Laptop {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn hosts_with_one_address_behind_two_jump_hosts_are_told_apart() {
     let lab = Lab::new("jump-hosts", 2);
     let laptop = laptop_of(&lab);

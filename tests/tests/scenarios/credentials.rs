@@ -66,6 +66,7 @@ fn pasted_credentials_work_or_are_refused_without_being_printed() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn certificate_outside_of_its_validity_is_named() {
     let lab = Lab::new("validity", 1);
     let host = lab.host(1);

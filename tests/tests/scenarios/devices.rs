@@ -200,6 +200,7 @@ fn device_reaches_only_what_is_allowed_until_it_is_removed() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn bad_devices_change_nothing_and_expiry_needs_no_daemon() {
     let lab = Lab::cluster("device-input", 1, 0);
     let (n1, sh) = (lab.host(1), |script: &str| shell(&lab, 1, script));

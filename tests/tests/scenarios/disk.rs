@@ -47,6 +47,7 @@ fn create(host: &Host, name: &str) -> Output {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn full_disk_hides_no_unlock_key_and_no_manager_that_lacks_it() {
     let lab = Lab::new("disk-key", 3);
     start_on(&lab, TMPFS);
@@ -221,6 +222,7 @@ impl Drop for Frozen<'_> {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn only_manager_names_its_stalled_disk() {
     let lab = Lab::new("disk-frozen", 1);
     start_on(&lab, EXT4);
@@ -234,6 +236,7 @@ fn only_manager_names_its_stalled_disk() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn worker_with_a_stalled_disk_stays_ready() {
     let lab = Lab::new("disk-stall", 3);
     let [manager, stalled, lost] = [1, 2, 3].map(|n| lab.host(n));
@@ -255,6 +258,7 @@ fn worker_with_a_stalled_disk_stays_ready() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn full_disk_of_a_worker_shows_on_the_manager_and_allows_a_live_backup() {
     let lab = Lab::new("disk-worker", 2);
     let (manager, worker) = (lab.host(1), lab.host(2));

@@ -96,6 +96,7 @@ fn stack_is_deployed_and_discovered_by_prometheus() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn objects_and_errors_are_as_in_swarm() {
     ScriptLab::new("docker_api/objects", 2, &["--label=disk=ssd"]).run("docker_api/objects");
 }

@@ -168,6 +168,7 @@ fn faults_of_a_cluster_are_reported_and_fixed() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn blocked_vxlan_port_is_reported_on_both_nodes_and_fixed() {
     let lab = Lab::cluster("doctor-ports", 1, 1);
     let _names = lab.name_server("192.0.2.1", &lab.dir().join("names"));
@@ -239,6 +240,7 @@ fn wrong_clock_and_failed_task_are_reported_on_their_node() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn host_without_a_daemon_is_checked() {
     let lab = Lab::new("doctor-alone", 1);
     let _names = lab.name_server("192.0.2.1", &lab.dir().join("names"));

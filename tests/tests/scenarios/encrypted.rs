@@ -217,6 +217,7 @@ fn connections_survive_crashes_of_daemon_and_wireguard_process() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn tasks_are_reachable_after_a_power_failure() {
     let lab = lab("enc-power", 2);
     all_reach_all(&lab, 2);
@@ -237,6 +238,7 @@ fn tasks_are_reachable_after_a_power_failure() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn wireguard_process_ends_with_the_last_encrypted_network() {
     let lab = Lab::cluster_with_real_timers("enc-remove", 1, 1);
     let before: Vec<_> = lab.hosts().map(Host::snapshot).collect();
@@ -284,6 +286,7 @@ fn wireguard_process_ends_with_the_last_encrypted_network() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn keys_of_removed_nodes_are_deleted() {
     let lab = lab("enc-node-rm", 3);
     all_reach_all(&lab, 3);
@@ -514,6 +517,7 @@ fn kernel_wireguard_cannot_be_selected_without_support() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn frames_of_the_host_itself_do_not_count_as_spoofed() {
     let lab = lab("enc-quiet", 2);
     all_reach_all(&lab, 2);

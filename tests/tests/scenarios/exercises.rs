@@ -59,6 +59,7 @@ fn expect_answer(host: &Host, what: &str, wanted: &str, mut ask: impl FnMut() ->
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn containers_on_the_default_network_reach_each_other() {
     let lab = Lab::alone("default-net", 2);
     let host = lab.host(1);
@@ -104,6 +105,7 @@ fn containers_on_the_default_network_reach_each_other() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn links_and_names_on_a_user_defined_network() {
     let lab = Lab::alone("links", 1);
     let host = lab.host(1);
@@ -224,6 +226,7 @@ fn published_port_is_reachable_from_the_host_network() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn containers_share_a_network_namespace() {
     let lab = Lab::alone("shared", 1);
     let host = lab.host(1);
@@ -321,6 +324,7 @@ fn direct_link_connects_two_containers() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn direct_link_survives_a_daemon_crash_and_a_container_restart() {
     let lab = Lab::alone("p2p-crash", 1);
     let host = lab.host(1);
@@ -387,6 +391,7 @@ fn macvlan_network_works_in_vepa_mode() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn only_linked_containers_communicate_with_icc_disabled() {
     let lab = Lab::new("icc", 1);
     let host = lab.host(1);

@@ -51,6 +51,7 @@ fn reset(host: &Host) {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn containers_pass_final_refusals_and_nothing_else_does() {
     let lab = Lab::new("firewall-endings", 2);
     let (host, neighbour, _server) = (lab.host(1), lab.host(2), lab.outside_server(7000));
@@ -229,6 +230,7 @@ fn bus_without_firewalld_is_no_fault() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn cluster_works_behind_ufw_after_the_printed_commands() {
     let lab = Lab::new("ufw", 2);
     let _outside =
@@ -288,6 +290,7 @@ fn cluster_works_behind_ufw_after_the_printed_commands() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn settings_of_published_ports_hold_for_containers_and_services() {
     let lab = Lab::new("publish-settings", 1);
     let host = lab.host(1);

@@ -10,6 +10,7 @@ use weft_tests::{Lab, TIMEOUT, eventually};
 use crate::publish::{weft, words};
 
 #[test]
+#[ignore = "soak: a further case"]
 fn former_manager_has_no_access_to_a_worker() {
     let lab = Lab::cluster_with_real_timers("former-manager", 3, 1);
     let (demoted, removed, worker) = (lab.host(2), lab.host(3), lab.host(4));
@@ -43,6 +44,7 @@ fn former_manager_has_no_access_to_a_worker() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn manager_that_was_removed_while_it_was_off_founds_no_second_cluster() {
     let lab = Lab::cluster_with_real_timers("removed-founder", 3, 0);
     let removed = lab.host(3);

@@ -104,6 +104,7 @@ fn machine_is_configured_by_dhcp_on_two_networks() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn host_reaches_exposed_networks_also_after_a_reboot() {
     let lab = shop("guest-host");
     let host = lab.host(2);

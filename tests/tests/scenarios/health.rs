@@ -147,6 +147,7 @@ fn only_healthy_tasks_receive_requests_and_unhealthy_ones_are_replaced() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn health_checks_are_shown_updated_and_removed() {
     let lab = Lab::cluster("health-update", 1, 0);
     let host = lab.host(1);
@@ -275,6 +276,7 @@ fn readiness_check_takes_the_traffic_and_gives_it_back() {
 
 /// The probes follow each other so closely that the end of a container meets each of their steps.
 #[test]
+#[ignore = "soak: a further case"]
 fn job_does_not_fail_for_the_probe_that_meets_its_end() {
     let lab = Lab::cluster("last-probe", 1, 0);
     let create = "weft service create -d --name job --mode replicated-job --replicas 30 \

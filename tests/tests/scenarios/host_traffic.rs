@@ -23,6 +23,7 @@ fn hears(container: &Container<'_>, target: &str, port: u16, expected: &str) {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn machines_with_the_addresses_of_an_overlay_stay_reachable() {
     let site = Site::new("aws", &["db", "peer"]);
     site.host("n1")
@@ -94,6 +95,7 @@ fn machines_with_the_addresses_of_an_overlay_stay_reachable() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn nodes_with_one_route_for_the_whole_private_range_stay_together() {
     let site = Site::new("hetzner", &["db"]);
     for (name, address) in [("n1", "10.0.1.2"), ("n2", "10.0.1.3"), ("db", "10.0.0.5")] {
@@ -163,6 +165,7 @@ fn host_with_a_vpn_does_not_become_a_router() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn guests_on_a_bridge_of_the_host_keep_their_network() {
     let site = Site::new("guests", &["one", "two"]);
     site.behind_n1("one", "192.168.5", "lan", true);
@@ -184,6 +187,7 @@ fn guests_on_a_bridge_of_the_host_keep_their_network() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn marks_bridges_and_vxlans_of_other_programs_keep_working() {
     let site = Site::new("engines", &["pod", "whale", "desk"]);
     site.behind_n1("pod", "10.88.0", "podman0", true);
@@ -235,6 +239,7 @@ END")
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn connections_survive_when_the_host_loses_its_routes_to_overlays() {
     let site = Site::new("routes", &[]);
     site.deploy("10.99.0.1");

@@ -220,6 +220,7 @@ fn service_pulls_its_image_on_each_node() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn archive_goes_to_docker_and_back() {
     let lab = hosts("image-docker", 1);
     let (host, docker) = (lab.host(1), Docker::start(lab.host(1)));

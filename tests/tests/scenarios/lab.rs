@@ -12,6 +12,7 @@ use weft_tests::{Cgroups, Lab, eventually, teardown};
 const PATIENCE: Duration = Duration::from_secs(10);
 
 #[test]
+#[ignore = "soak: a further case"]
 fn hosts_reach_each_other_until_they_are_disconnected() {
     let lab = Lab::new("lab-cut", 3);
     let ping = |from: usize, to: usize| {

@@ -105,6 +105,7 @@ fn signal(child: &Child, signal: Signal) {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn lab_of_three_sites_is_used_and_removed() {
     let user = User::new(
         "sites:
@@ -198,6 +199,7 @@ stacks: {shop: shop.yml}",
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn paths_are_cut_and_addresses_change() {
     let user = User::new(
         "sites: {x: {}, y: {}, z: {nat: one-to-one}}
@@ -411,6 +413,7 @@ fn labs_leave_each_other_and_the_users_files_alone() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn nodes_leave_the_processes_of_other_daemons_alone() {
     let user = User::new("nodes: {n1: {}, n2: {}}");
     user.weft("lab up").ok();
@@ -437,6 +440,7 @@ fn nodes_leave_the_processes_of_other_daemons_alone() {
 }
 
 #[test]
+#[ignore = "soak: needs slirp4netns"]
 fn nodes_reach_the_network_of_the_machine_only_on_request() {
     // The lab's machine is a namespace with a web server and a name server.
     const MACHINE: &str = r#"

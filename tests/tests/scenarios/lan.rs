@@ -33,6 +33,7 @@ fn answers(from: &Container<'_>, address: &str, start: &str) {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn own_changes_stay_but_open_nothing_without_the_option() {
     let lab = Lab::alone("lan-admin", 1);
     let host = lab.host(1);
@@ -60,6 +61,7 @@ fn own_changes_stay_but_open_nothing_without_the_option() {
 }
 
 #[test]
+#[ignore = "soak: needs keepalived"]
 fn keepalived_moves_an_address_between_hosts() {
     let lab = Lab::cluster("lan-float", 1, 1);
     fs::write(lab.add_program("/usr/sbin/keepalived", "keepalived").join("vrrp.conf"), KEEPALIVED)
@@ -107,6 +109,7 @@ fn wireguard_container_routes_for_a_member_on_another_host() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn published_tasks_hear_each_other_and_a_steady_sender() {
     let lab = Lab::cluster("lan-published", 1, 1);
     lab.network("lan", "10.7.0.0/24");

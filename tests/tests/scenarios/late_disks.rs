@@ -28,6 +28,7 @@ fn daemon_takes_a_state_directory_that_is_mounted_late() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn no_volume_is_created_beneath_its_disk() {
     let lab = Lab::cluster("late-volumes", 1, 0);
     sh(
@@ -51,6 +52,7 @@ fn no_volume_is_created_beneath_its_disk() {
 }
 
 #[test]
+#[ignore = "soak: takes over half a minute"]
 fn task_is_not_healthy_on_a_disk_that_loses_its_writes() {
     let lab = Lab::cluster("faulty-mounts", 1, 0);
     sh(&lab, "mkdir -p data $STATE/volumes; mount -t tmpfs none $STATE/volumes
@@ -87,6 +89,7 @@ fn directories_of_other_programs_outlast_a_start() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn nothing_starts_on_the_empty_directory_beneath_a_disk() {
     let lab = Lab::cluster("absent-disk", 1, 0);
     let sh = |script: &str| shell(&lab, 1, script);

@@ -8,6 +8,7 @@ use weft_tests::{Lab, eventually};
 const PATIENCE: Duration = Duration::from_secs(20);
 
 #[test]
+#[ignore = "soak: a further case"]
 fn removing_all_networks_restores_the_kernel_state() {
     let lab = Lab::cluster("remove", 1, 1);
     let theirs = "ip link add br-theirs type bridge; nft add table inet theirs; \

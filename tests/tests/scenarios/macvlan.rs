@@ -108,6 +108,7 @@ fn containers_are_on_the_segment_of_the_hosts() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn invalid_options_and_missing_devices_are_reported() {
     let lab = Lab::cluster("segment-no", 1, 1);
     let (host, image) = (lab.host(1), lab.image());

@@ -65,6 +65,7 @@ fn cluster_survives_a_crash_of_the_leader() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn names_and_virtual_addresses_work_without_managers() {
     let lab = Lab::cluster_with_real_timers("all-dead", 1, 2);
     lab.network("shop", "10.20.0.0/24");
@@ -218,6 +219,7 @@ fn nodes_join_during_a_crash_of_the_leader() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn one_of_two_managers_keeps_its_vote_until_the_other_has_removed_it() {
     let lab = Lab::cluster_with_real_timers("demote-stall", 2, 0);
     let first = eventually("there is a leader", PATIENCE, || lab.leader(1));

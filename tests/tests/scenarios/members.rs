@@ -35,6 +35,7 @@ fn connect(pid: u32, address: &str, member: &str) -> BufReader<TcpStream> {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn members_wait_for_each_other_keep_their_addresses_and_are_spread_again() {
     let lab = database("members", 2, &[]);
     let sh = |script: &str| shell(&lab, 1, script);
@@ -69,6 +70,7 @@ fn members_wait_for_each_other_keep_their_addresses_and_are_spread_again() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn backup_stops_no_member_while_the_managers_are_away() {
     let lab = database("unasked", 1, &[]);
     lab.serve("wiki", &["--mount", "src=pages,dst=/data", "--constraint", "node.hostname==n2"]);
@@ -83,6 +85,7 @@ fn backup_stops_no_member_while_the_managers_are_away() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn primary_on_a_silent_node_is_named() {
     let lab = database("silent-primary", 1, &["--primary-cmd", "test -e /data/leads"]);
     let sh = |script: &str| shell(&lab, 1, script);

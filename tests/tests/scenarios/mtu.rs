@@ -44,6 +44,7 @@ fn remove(lab: &Lab, service: &str, ingress: &str) {
 }
 
 #[test]
+#[ignore = "soak: takes over half a minute"]
 fn tcp_follows_the_mtu_of_each_path() {
     let lab = Lab::new("mtu", 1 + PATHS.len());
     for (n, mtu) in (1..).zip([9000].into_iter().chain(PATHS)) {

@@ -110,6 +110,7 @@ fn containers_have_resolver_files_and_a_free_port_53() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn external_names_are_forwarded_to_the_hosts_dns_servers() {
     let lab = Lab::cluster("forward", 1, 0);
     let host = lab.host(1);
@@ -166,6 +167,7 @@ fn resolv_conf(c: &Container<'_>) -> String {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn running_containers_follow_the_hosts_dns_servers() {
     let lab = Lab::alone("names-follow", 1);
     let host = lab.host(1);
@@ -206,6 +208,7 @@ fn running_containers_follow_the_hosts_dns_servers() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn containers_use_the_servers_behind_systemd_resolved() {
     let lab = Lab::new("names-resolved", 1);
     let host = lab.host(1);

@@ -92,6 +92,7 @@ fn observe(host: u32, own: &str, public: &str, servers: [u32; 2]) -> String {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn each_kind_behaves_as_named() {
     let lab = Lab::new("nat-kinds", 2 + Nat::ALL.len());
     let servers = [1, 2].map(|n| lab.host(n).holder());

@@ -77,6 +77,7 @@ fn connections_stay_near_while_a_task_serves_there() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn node_keeps_its_tasks_for_its_own_time() {
     let lab = Lab::cluster_with_real_timers("down-after", 1, 2);
     let status = |node: &str| weft(&lab, &format!("node inspect -f {{{{.Status.State}}}} {node}"));

@@ -35,6 +35,7 @@ fn remove_networks(host: &Host, names: &[&str]) {
 
 /// The last exercise of Docker's networking tutorials.
 #[test]
+#[ignore = "soak: a further case"]
 fn installed_driver_connects_services_on_two_machines() {
     let lab = Lab::new("drivers-installed", 2);
     let socket = |host: &Host| format!("unix://{}/docker.sock", host.run_dir().display());
@@ -203,6 +204,7 @@ fn calls_stay_balanced_when_daemon_or_driver_fail() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn driver_that_hangs_holds_up_only_its_users() {
     let lab = Lab::cluster("drivers-hang", 1, 0);
     let (host, driver) = (lab.host(1), Driver::on_socket(&lab, 1));
@@ -353,6 +355,7 @@ fn driver_that_requires_mac_addresses_gets_those_of_the_containers() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn driver_assigns_the_addresses_of_a_stack() {
     let lab = Lab::cluster("drivers-ipam-stack", 1, 1);
     let (host, driver) = (lab.host(1), Driver::on_socket(&lab, 1));

@@ -11,6 +11,7 @@ fn subnets(lab: &Lab, name: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn exhausted_network_is_reported() {
     let lab = Lab::cluster("full", 1, 1);
     lab.network("small", "10.20.0.0/29");
@@ -44,6 +45,7 @@ fn exhausted_network_is_reported() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn subnets_from_the_pool_do_not_overlap_and_options_apply() {
     let lab = Lab::started("subnets", 2);
     // The address pool contains a route of one node and the DNS server of another.
@@ -277,6 +279,7 @@ fn containers_have_external_access_and_networks_are_isolated() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn forged_packets_of_unknown_senders_are_rejected() {
     let lab = Lab::cluster("forged", 1, 1);
     lab.network("shop", "10.20.0.0/24");

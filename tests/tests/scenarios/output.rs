@@ -73,6 +73,7 @@ fn append(path: &str, bytes: &[u8]) {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn service_logs_follow_new_tasks_and_wait_for_a_node() {
     let lab = Lab::cluster_with_real_timers("follow", 1, 1);
     let (manager, worker) = (lab.host(1), lab.host(2));
@@ -102,6 +103,7 @@ fn service_logs_follow_new_tasks_and_wait_for_a_node() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn service_logs_skip_tasks_without_a_container_and_end_with_a_job() {
     let lab = Lab::cluster("job-logs", 1, 0);
     let (host, image) = (lab.host(1), lab.image());
@@ -120,6 +122,7 @@ fn service_logs_skip_tasks_without_a_container_and_end_with_a_job() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn followers_block_neither_a_node_nor_a_container() {
     let lab = Lab::cluster("followers", 1, 0);
     let host = lab.host(1);

@@ -34,6 +34,7 @@ fn services_on_two_hosts_reach_each_other_by_name() {
 }
 
 #[test]
+#[ignore = "soak: takes over half a minute"]
 fn replicas_on_three_hosts_reach_each_other_by_name() {
     let lab = Lab::cluster("first-three", 1, 2);
     lab.network("shop", "10.20.0.0/24");
@@ -70,6 +71,7 @@ fn replicas_on_three_hosts_reach_each_other_by_name() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn users_rule_on_the_bridge_sees_all_bytes_of_busy_containers() {
     const FILE: u64 = 32 << 20;
     const ROUNDS: u64 = 5;

@@ -99,6 +99,7 @@ fn disconnect_for(name: &str, time: Duration) {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn worker_is_disconnected_for_10_seconds() {
     disconnect_for("cut-10", Duration::from_secs(10));
 }
@@ -110,6 +111,7 @@ fn worker_is_disconnected_for_a_minute() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn node_recovers_from_a_partition_in_one_direction() {
     let lab = Lab::cluster_with_real_timers("one-way", 1, 1);
     lab.network("shop", "10.20.0.0/24");
@@ -131,6 +133,7 @@ fn node_recovers_from_a_partition_in_one_direction() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn addresses_of_an_unreachable_node_stay_reserved() {
     let lab = Lab::cluster_with_real_timers("held", 1, 1);
     // The subnet has addresses for exactly four tasks and the VIP.
@@ -160,6 +163,7 @@ fn addresses_of_an_unreachable_node_stay_reserved() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn node_drained_while_disconnected_stops_its_tasks() {
     let lab = Lab::cluster_with_real_timers("away", 1, 2);
     lab.network("shop", "10.20.0.0/24");

@@ -63,6 +63,7 @@ fn variables_of_tasks_outlive_the_daemon_without_reaching_a_disk() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn read_only_callers_get_no_values_and_the_real_cause() {
     let lab = Lab::new("passwords-read", 1);
     let host = lab.host(1);

@@ -47,6 +47,7 @@ fn served_by(lab: &Lab, nodes: &[&str]) {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn node_leaves_out_the_tasks_that_it_cannot_reach_also_without_managers() {
     let lab = shop("paths-plain", "--attachable");
     served_by(&lab, &["n2", "n3"]);
@@ -121,6 +122,7 @@ fn manager_that_is_cut_off_stops_neither_tasks_nor_routes() {
 }
 
 #[test]
+#[ignore = "soak: takes over half a minute"]
 fn dead_link_of_an_ecmp_group_is_avoided_and_reported() {
     let lab = shop("paths-ecmp", "--attachable");
     served_by(&lab, &["n2", "n3"]);
@@ -134,6 +136,7 @@ fn dead_link_of_an_ecmp_group_is_avoided_and_reported() {
 }
 
 #[test]
+#[ignore = "soak: takes over half a minute"]
 fn lossy_encrypted_link_takes_a_clean_relay_and_returns() {
     let lab = shop("paths-lossy", "-o encrypted");
     served_by(&lab, &["n2", "n3"]);
@@ -153,6 +156,7 @@ fn lossy_encrypted_link_takes_a_clean_relay_and_returns() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn new_task_is_not_sent_to_a_node_whose_daemon_has_stopped() {
     let lab = shop("paths-stranger", "--attachable");
     served_by(&lab, &["n2", "n3"]);

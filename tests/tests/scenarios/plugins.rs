@@ -217,6 +217,7 @@ fn driver_keeps_a_chosen_mac_address_also_without_the_record_of_its_network() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn docker_plugin_is_the_driver_of_a_network() {
     let lab = with_driver("plugin-remote");
     let host = lab.host(1);

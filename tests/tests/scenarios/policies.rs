@@ -78,6 +78,7 @@ fn first_policy_denies_everything_else() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn address_of_an_allowed_client_gives_no_access_while_the_server_is_out_of_touch() {
     let lab = Lab::cluster_with_real_timers("policies-reuse", 1, 1);
     weft(&lab, "network create -d overlay --attachable --subnet 10.20.0.0/29 shop").ok();

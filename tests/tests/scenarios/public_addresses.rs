@@ -161,6 +161,7 @@ fn twin_machines_need_no_option_and_follow_a_manager_to_its_new_address() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn join_that_cannot_work_changes_nothing_and_homes_share_an_address() {
     let lab = Lab::new("homes", 3);
     let homes = [2, 3].map(|n| lab.site(n));

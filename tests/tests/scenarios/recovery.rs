@@ -208,6 +208,7 @@ fn backup_is_restored_on_another_machine() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn containers_and_namespaces_that_are_newer_than_a_backup_keep_their_addresses() {
     let lab = Lab::cluster_with_real_timers("newer-members", 1, 1);
     let (manager, worker) = (lab.host(1), lab.host(2));
@@ -248,6 +249,7 @@ fn containers_and_namespaces_that_are_newer_than_a_backup_keep_their_addresses()
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn task_whose_files_cannot_be_deleted_stops_no_restore_and_no_daemon() {
     let lab = Lab::cluster_with_real_timers("undeletable", 1, 1);
     let (manager, worker) = (lab.host(1), lab.host(2));
@@ -278,6 +280,7 @@ fn task_whose_files_cannot_be_deleted_stops_no_restore_and_no_daemon() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn manager_without_a_connection_to_the_leader_forwards_calls() {
     let lab = Lab::cluster("detour", 3, 0);
     let leader = lab.leader(1).expect("a leader");

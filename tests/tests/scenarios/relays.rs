@@ -150,6 +150,7 @@ fn has_relay_port(host: &Host) -> bool {
 }
 
 #[test]
+#[ignore = "soak: takes over half a minute"]
 fn nodes_behind_nat_reach_each_other_while_keys_relays_and_mappings_change() {
     let lab = Lab::new("relays", 6);
     let kinds = [(3, Nat::Home), (4, Nat::HomeUnfiltered), (5, Nat::Symmetric), (6, Nat::NoUdp)];

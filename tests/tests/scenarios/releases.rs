@@ -68,6 +68,7 @@ fn canaries_rollbacks_and_their_logs() {
 }
 
 #[test]
+#[ignore = "soak: takes over half a minute"]
 fn one_off_command_counts_as_its_service_and_ends_with_its_client() {
     let lab = Lab::cluster("one-off", 1, 1);
     let host = lab.host(1);
@@ -97,6 +98,7 @@ fn one_off_command_counts_as_its_service_and_ends_with_its_client() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn errors_take_back_a_release_unless_the_old_one_has_them_too() {
     let lab = Lab::cluster("errors", 1, 1);
     let (host, dir) = (lab.host(1), lab.dir().display());
@@ -132,6 +134,7 @@ fn errors_take_back_a_release_unless_the_old_one_has_them_too() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn migration_of_a_release_that_was_taken_back_ends_and_holds_up_nothing() {
     let lab = Lab::cluster("given-up", 1, 0);
     let sh = |script: &str| crate::secrets::shell(&lab, 1, script);

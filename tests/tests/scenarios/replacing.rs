@@ -44,6 +44,7 @@ fn bad_releases_leave_the_good_tasks_running() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn changes_during_a_bad_release_outlast_its_rollback() {
     let lab = Lab::cluster("amend", 1, 0);
     let sh = |script: &str| shell(&lab, 1, script);
@@ -68,6 +69,7 @@ fn changes_during_a_bad_release_outlast_its_rollback() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn requested_rollback_undoes_a_scaling_during_an_update() {
     let lab = Lab::cluster("adjust", 1, 0);
     let sh = |script: &str| shell(&lab, 1, script);
@@ -96,6 +98,7 @@ fn requested_rollback_undoes_a_scaling_during_an_update() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn stack_returns_to_no_release_that_had_the_failed_tasks() {
     const FILE: &str = "
 services:
@@ -136,6 +139,7 @@ services:
     deploy: {replicas: 2, update_config: {monitor: 100ms}}";
 
 #[test]
+#[ignore = "soak: a further case"]
 fn rollback_undoes_a_canary_that_was_completed() {
     let lab = Lab::cluster("completed-canary", 1, 0);
     std::fs::write(lab.dir().join("s.yml"), TAGGED.replace("$IMAGE", &lab.image())).unwrap();
@@ -146,6 +150,7 @@ fn rollback_undoes_a_canary_that_was_completed() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn deployment_that_another_has_replaced_is_no_success() {
     let lab = Lab::cluster("replaced-release", 1, 0);
     std::fs::write(lab.dir().join("s.yml"), TAGGED.replace("$IMAGE", &lab.image())).unwrap();
@@ -157,6 +162,7 @@ fn deployment_that_another_has_replaced_is_no_success() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn scaling_down_and_up_does_not_spread_a_canary() {
     let lab = Lab::cluster("scaled-canary", 1, 0);
     let script = format!(
@@ -172,6 +178,7 @@ fn scaling_down_and_up_does_not_spread_a_canary() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn job_that_ends_during_a_health_check_has_finished() {
     let lab = Lab::cluster("probe-at-end", 1, 0);
     let script = "weft service create -d --name job --mode replicated-job --replicas 6 --restart-condition none \
@@ -185,6 +192,7 @@ fn job_that_ends_during_a_health_check_has_finished() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn top_names_a_stopped_task_and_a_global_service_without_a_node() {
     let lab = Lab::cluster("unnoticed-ends", 1, 0);
     let sh = |script: &str| shell(&lab, 1, script);
@@ -210,6 +218,7 @@ fn top_names_a_stopped_task_and_a_global_service_without_a_node() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn tasks_that_a_shutdown_has_stopped_have_not_finished() {
     let lab = Lab::cluster("shutdown", 1, 0);
     let (host, sh) = (lab.host(1), |script: &str| shell(&lab, 1, script));

@@ -15,6 +15,7 @@ use weft_tests::{Lab, eventually, stays};
 const REPAIR: Duration = Duration::from_millis(2500);
 
 #[test]
+#[ignore = "soak: a further case"]
 fn daemon_crash_changes_nothing() {
     let lab = Lab::cluster_with_real_timers("kill9", 1, 1);
     lab.network("shop", "10.20.0.0/24");
@@ -116,6 +117,7 @@ fn dns_queries_wait_and_ended_tasks_are_detected_after_a_crash() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn manual_changes_are_repaired_and_foreign_objects_remain() {
     let lab = Lab::cluster("repair", 1, 1);
     lab.network("shop", "10.20.0.0/24");
@@ -211,6 +213,7 @@ fn equal_except_index(changes: &[String]) -> bool {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn second_daemon_is_rejected_and_a_stop_changes_nothing() {
     let lab = Lab::cluster("second", 1, 0);
     let host = lab.host(1);
@@ -319,6 +322,7 @@ fn tasks_survive_a_crash_at_any_moment_of_their_start() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn daemon_starts_again_when_it_has_lost_a_thread() {
     let lab = Lab::started("lost-thread", 1);
     let host = lab.host(1);

@@ -214,6 +214,7 @@ fn no_packet_passes_at_the_start_with_full_sets_without_the_daemon_or_after_remo
 }
 
 #[test]
+#[ignore = "soak: needs tshark"]
 fn tshark_reads_the_capture_of_all_tasks() {
     let (lab, _servers) = cluster("capture");
     lab.service(

@@ -313,6 +313,7 @@ fn daemon_crash_at_any_point_leaves_a_consistent_state() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn containers_of_two_hosts_reach_each_other_on_an_overlay() {
     let lab = Lab::cluster("run-overlay", 1, 1);
     let (one, two) = (lab.host(1), lab.host(2));

@@ -79,6 +79,7 @@ fn container_is_paused_renamed_and_measured() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn copy_fails_if_the_files_leave_meanwhile() {
     let lab = Lab::cluster("cp-ends", 1, 0);
     script(
@@ -185,6 +186,7 @@ fn prune_obeys_filters_and_contexts_select_the_daemon() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn tasks_are_reached_through_a_manager() {
     let lab = Lab::cluster("tools", 1, 1);
     let manager = lab.host(1);
@@ -246,6 +248,7 @@ fn containers_stop_in_parallel_and_logs_take_local_time() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn removal_that_keeps_failing_is_reported_and_ends_with_its_cause() {
     let lab = Lab::alone("rm-fails", 1);
     let host = lab.host(1);

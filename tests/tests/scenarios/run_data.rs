@@ -18,6 +18,7 @@ const UPGRADES: [&str; 4] = [
 ];
 
 #[test]
+#[ignore = "soak: a further case"]
 fn unnamed_volume_outlasts_each_way_to_pass_it_on() {
     let lab = Lab::alone("pass-on", 1);
     for upgrade in UPGRADES {
@@ -63,6 +64,7 @@ fn name_without_a_tag_saves_all_tags() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn restart_without_managers_keeps_the_restart_policy() {
     let lab = Lab::cluster("restart-alone", 1, 1);
     let worker = |script: &str| shell(&lab, 2, script);
@@ -75,6 +77,7 @@ fn restart_without_managers_keeps_the_restart_policy() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn container_starts_after_its_node_has_left_the_cluster() {
     let lab = Lab::cluster("left-container", 1, 1);
     let worker = |script: &str| shell(&lab, 2, script);
@@ -93,6 +96,7 @@ fn container_starts_after_its_node_has_left_the_cluster() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn container_keeps_its_port_from_services_and_routes_through_a_reboot() {
     let lab = Lab::cluster("kept-ports", 1, 1);
     let (manager, worker) = (lab.host(1), lab.host(2));

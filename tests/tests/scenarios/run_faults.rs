@@ -294,6 +294,7 @@ fn containers_run_without_the_daemon_and_ended_ones_are_detected() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn restart_policies_apply_after_a_power_failure() {
     let lab = Lab::alone("faults-power", 1);
     let host = lab.host(1);

@@ -15,6 +15,7 @@ fn resolv(lab: &Lab, flags: &[&str]) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn resolv_conf_follows_the_host_and_the_flags() {
     let lab = Lab::alone("files-resolv", 1);
     let host = lab.host(1);
@@ -112,6 +113,7 @@ fn append(container: &Container<'_>, file: &str) {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn files_edited_in_a_container_are_kept() {
     let lab = Lab::alone("files-edited", 1);
     let host = lab.host(1);

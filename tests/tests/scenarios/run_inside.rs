@@ -107,6 +107,7 @@ fn mounts_users_and_capabilities_take_effect() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn exit_codes_limits_and_init_work() {
     let lab = Lab::alone("inside-ends", 1);
     let host = lab.host(1);
@@ -151,6 +152,7 @@ fn exit_codes_limits_and_init_work() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn restarts_are_counted_and_delayed() {
     let lab = Lab::alone("inside-restarts", 1);
     let host = lab.host(1);
@@ -197,6 +199,7 @@ fn restarts_are_counted_and_delayed() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn health_checks_determine_the_health_status() {
     let lab = Lab::alone("inside-health", 1);
     let host = lab.host(1);

@@ -52,6 +52,7 @@ fn limits_are_set_and_updated() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn namespaces_and_mounts_are_shared() {
     let lab = Lab::alone("shared", 1);
     let host = lab.host(1);
@@ -127,6 +128,7 @@ fn devices_and_profiles_come_from_files() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn log_drivers_and_reloaded_defaults_take_effect() {
     let lab = Lab::new("logs", 1);
     let (host, file) = (lab.host(1), lab.dir().join("own.toml"));

@@ -167,6 +167,7 @@ fn udp_client_reaches_the_container_after_a_restart() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn flushed_rules_are_restored_and_user_rules_remain() {
     let lab = Lab::alone("ports-flush", 2);
     let (host, other) = (lab.host(1), lab.host(2));

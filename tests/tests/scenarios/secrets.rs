@@ -81,6 +81,7 @@ fn secret_is_rolled_out_rolled_back_and_restored_without_reaching_a_disk() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn new_content_during_a_bad_release_keeps_the_way_back() {
     let lab = Lab::cluster("secrets-trial", 1, 0);
     let sh = |script: &str| shell(&lab, 1, script);
@@ -98,6 +99,7 @@ fn new_content_during_a_bad_release_keeps_the_way_back() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn bad_secrets_are_refused_and_unused_ones_pruned() {
     let lab = Lab::cluster("secrets-input", 1, 0);
     let sh = |script: &str| shell(&lab, 1, script);

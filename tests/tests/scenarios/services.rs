@@ -39,6 +39,7 @@ fn per_node(tasks: &[(String, String, String)]) -> BTreeMap<String, usize> {
 }
 
 #[test]
+#[ignore = "soak: takes over half a minute"]
 fn services_are_scaled_updated_and_placed() {
     let lab = Lab::cluster("services", 1, 2);
     let host = lab.host(1);
@@ -164,6 +165,7 @@ fn services_are_scaled_updated_and_placed() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn ended_tasks_are_replaced_with_backoff_and_a_limited_history() {
     let lab = Lab::cluster("restart-policy", 1, 0);
     let host = lab.host(1);
@@ -294,6 +296,7 @@ fn tasks_have_the_requested_user_and_capabilities() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn name_in_a_filter_does_not_select_an_id_that_starts_with_it() {
     let lab = Lab::cluster("filter-prefix", 1, 0);
     let host = lab.host(1);

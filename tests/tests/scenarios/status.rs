@@ -23,6 +23,7 @@ fn write_stack(lab: &Lab, services: &str) {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn failing_update_and_lost_node_are_shown() {
     let lab = Lab::cluster("status", 1, 1);
     let sh = |script: &str| shell(&lab, 1, script);
@@ -79,6 +80,7 @@ fn failing_update_and_lost_node_are_shown() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn deployment_names_what_it_ignores_and_undoes() {
     let lab = Lab::cluster("words", 1, 0);
     let sh = |script: &str| shell(&lab, 1, script);
@@ -171,6 +173,7 @@ fn deployment_reports_every_service_that_fails() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn service_is_not_healthy_for_lack_of_nodes_that_report() {
     let lab = Lab::cluster("no-nodes", 1, 1);
     let sh = |script: &str| shell(&lab, 1, script);
@@ -192,6 +195,7 @@ fn service_is_not_healthy_for_lack_of_nodes_that_report() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn nodes_of_one_name_have_problems_of_their_own() {
     let lab = Lab::new("twins", 3);
     lab.host(1).start_with(&["--metrics-addr", "127.0.0.1:9323"]);

@@ -54,6 +54,7 @@ fn tasks_of_a_stopped_leader_serve_until_they_end_or_the_host_shuts_down() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn stopped_node_is_down_when_its_host_fails_or_the_grace_period_ends() {
     let lab = Lab::cluster_with_real_timers("stopped-workers", 1, 2);
     let (manager, failing, waiting) = (lab.host(1), lab.host(2), lab.host(3));
@@ -81,6 +82,7 @@ fn stopped_node_is_down_when_its_host_fails_or_the_grace_period_ends() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn workers_notice_the_shutdown_of_the_only_manager() {
     let lab = Lab::cluster_with_real_timers("stopped-manager", 1, 1);
     lab.serve("web", &words("--mode global -p 8080:80"));

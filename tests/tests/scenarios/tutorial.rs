@@ -5,6 +5,7 @@ mod page;
 use weft_tests::Lab;
 
 #[test]
+#[ignore = "soak: takes over half a minute"]
 fn each_command_prints_what_the_page_shows() {
     let lab = Lab::new("tutorial", 3);
     let laptop = lab.servers();

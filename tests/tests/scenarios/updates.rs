@@ -74,6 +74,7 @@ fn jobs_run_to_completion_and_again_on_request() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn prune_keeps_the_network_of_the_way_back() {
     let lab = Lab::cluster("prune-way-back", 1, 0);
     let sh = |script: &str| shell(&lab, 1, script);

@@ -38,6 +38,7 @@ fn unprivileged_host_runs_tasks_of_a_cluster() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn unprivileged_host_has_images_devices_and_limits() {
     let lab = Lab::new("userns-alone", 1);
     let (builder, guest) = (lab.host(1), lab.unprivileged_host(2, LXC));

@@ -50,6 +50,7 @@ fn vip_balances_connections_and_keeps_the_clients_address() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn ended_task_is_removed_from_the_vip_within_a_second() {
     let lab = Lab::cluster("vip-gone", 1, 1);
     lab.network("shop", "10.20.0.0/24");
@@ -104,6 +105,7 @@ fn ended_task_is_removed_from_the_vip_within_a_second() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn connections_survive_changes_of_other_backends() {
     let lab = Lab::cluster("vip-flows", 1, 1);
     lab.network("shop", "10.20.0.0/24");

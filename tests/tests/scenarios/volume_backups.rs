@@ -27,6 +27,7 @@ fn has_no_leftovers(lab: &Lab) {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn refused_backups_and_restores_change_nothing() {
     let lab = Lab::new("backups-refused", 1);
     let sh = |script: &str| shell(&lab, 1, script);
@@ -135,6 +136,7 @@ fn service_that_is_created_right_after_a_restore_gets_the_data() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn health_check_that_a_pause_interrupts_does_not_count() {
     let lab = Lab::alone("backups-health", 1);
     let sh = |script: &str| shell(&lab, 1, script);
@@ -150,6 +152,7 @@ fn health_check_that_a_pause_interrupts_does_not_count() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn files_are_not_lost_to_an_empty_archive_or_that_of_another_volume() {
     let lab = Lab::alone("backups-mistakes", 1);
     let sh = |script: &str| shell(&lab, 1, script);
@@ -170,6 +173,7 @@ fn files_are_not_lost_to_an_empty_archive_or_that_of_another_volume() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn whoever_names_a_volume_on_the_wrong_node_is_told_where_it_is() {
     let lab = Lab::cluster("backups-place", 1, 1);
     let (sh, on_worker) = (|it: &str| shell(&lab, 1, it), |it: &str| shell(&lab, 2, it));
@@ -199,6 +203,7 @@ fn whoever_names_a_volume_on_the_wrong_node_is_told_where_it_is() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn nightly_backup_saves_the_own_volume_of_a_node_also_when_it_has_become_empty() {
     let lab = Lab::cluster("backups-nightly", 1, 1);
     let sh = |script: &str| shell(&lab, 1, script);
@@ -230,6 +235,7 @@ fn backup_that_the_client_cannot_store_does_not_count() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn backup_of_an_unused_copy_hides_no_late_one() {
     let lab = Lab::cluster("unused-copy", 1, 1);
     shell(
@@ -250,6 +256,7 @@ fn backup_of_an_unused_copy_hides_no_late_one() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn backups_of_a_removed_node_are_still_expected() {
     let lab = Lab::cluster("former-backups", 1, 1);
     let times = lab.host(2).state_dir().join("backups.json");

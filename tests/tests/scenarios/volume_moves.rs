@@ -73,6 +73,7 @@ fn drain_moves_volumes_and_their_image_between_nodes_behind_nat() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn restore_fails_if_the_volume_moves_meanwhile() {
     let lab = Lab::cluster("move-restore", 1, 1);
     let sh = |script: &str| shell(&lab, 1, script);
@@ -90,6 +91,7 @@ fn restore_fails_if_the_volume_moves_meanwhile() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn move_that_is_refused_or_cancelled_leaves_the_service_on_the_source() {
     let lab = Lab::new("move-cancel", 2);
     let sh = |script: &str| shell(&lab, 1, script);
@@ -153,6 +155,7 @@ fn move_that_is_refused_or_cancelled_leaves_the_service_on_the_source() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn volume_leaves_a_full_disk_although_the_command_is_interrupted() {
     let lab = Lab::new("move-full", 2);
     let sh = |script: &str| shell(&lab, 1, script);

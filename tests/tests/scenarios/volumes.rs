@@ -63,6 +63,7 @@ fn volumes_are_listed_and_removed_while_a_container_waits_for_one() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn binding_outlives_its_service_and_ends_with_its_volume() {
     let lab = Lab::cluster("volumes", 1, 1);
     let (sh, on_worker) = (|it: &str| shell(&lab, 1, it), |it: &str| shell(&lab, 2, it));
@@ -98,6 +99,7 @@ fn binding_outlives_its_service_and_ends_with_its_volume() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn task_fails_rather_than_start_without_its_data() {
     let lab = Lab::cluster("volumes-lost", 1, 0);
     let sh = |script: &str| shell(&lab, 1, script);
@@ -146,6 +148,7 @@ fn task_waits_for_the_node_that_has_its_data() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn settings_of_volumes_are_kept_or_said_to_have_no_effect() {
     let lab = Lab::cluster("volumes-settings", 1, 0);
     let sh = |script: &str| shell(&lab, 1, script);
@@ -188,6 +191,7 @@ fn settings_of_volumes_are_kept_or_said_to_have_no_effect() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn no_prune_takes_what_a_service_returns_to() {
     let lab = Lab::cluster("prune-returns", 1, 0);
     let sh = |script: &str| shell(&lab, 1, script);

@@ -116,6 +116,7 @@ impl Verdict {
 }
 
 #[test]
+#[ignore = "soak: takes minutes"]
 fn fixed_seeds() {
     for seed in [1, 2] {
         assert!(

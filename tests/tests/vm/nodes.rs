@@ -31,6 +31,7 @@ fn qemus(dir: &Path) -> usize {
 }
 
 #[test]
+#[ignore = "soak: needs qemu"]
 fn mistakes_are_refused_before_anything_is_created() {
     let lab = Lab::new();
     let up = |node: &str| {

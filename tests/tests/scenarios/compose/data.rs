@@ -5,6 +5,7 @@ use weft_tests::{Lab, TIMEOUT, eventually};
 use super::{project, project_in, sh};
 
 #[test]
+#[ignore = "soak: a further case"]
 fn directories_are_copied_once_and_only_on_request() {
     let lab = project_in(
         Lab::cluster("compose-copy", 1, 1),
@@ -38,6 +39,7 @@ services:
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn overlapping_directories_have_the_same_data() {
     let lab = project(
         "compose-nested",
@@ -60,6 +62,7 @@ services:
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn host_path_is_found_again_through_another_manager() {
     let lab = project_in(
         Lab::cluster("compose-host", 2, 0),
@@ -81,6 +84,7 @@ services:
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn service_of_a_profile_finds_its_volumes_and_its_host_on_one_node() {
     let lab = project_in(Lab::cluster("compose-gather", 1, 1), "
 services:
@@ -98,6 +102,7 @@ volumes: {named: }
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn readers_see_the_data_of_other_profiles_and_files() {
     let lab = project(
         "compose-readers",
@@ -116,6 +121,7 @@ services:
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn command_with_further_mounts_runs_where_all_its_data_is() {
     let lab = project_in(
         Lab::cluster("compose-run-v", 2, 0),
@@ -135,6 +141,7 @@ volumes: {rows: }
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn data_of_a_sidecar_is_copied_to_the_node_of_its_network() {
     let lab = project_in(
         Lab::cluster("compose-sidecar", 1, 1),
@@ -148,6 +155,7 @@ services:
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn copy_follows_a_mounted_link_and_leaves_nothing_if_it_fails() {
     let lab = project(
         "compose-recopy",
@@ -189,6 +197,7 @@ volumes: {typo: {external: true}}
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn mount_of_the_docker_socket_names_the_services_that_it_may_not_see() {
     let lab = project_in(
         Lab::cluster("compose-socket", 1, 1),

@@ -28,6 +28,7 @@ services:
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn pipeline_fails_if_its_service_cannot_start() {
     let lab = project(
         "compose-stuck",

@@ -4,6 +4,7 @@ use super::{sh, write};
 use crate::docker_api::ScriptLab;
 
 #[test]
+#[ignore = "soak: a further case"]
 fn pulled_image_is_used_by_run_and_the_next_up() {
     let scripts = ScriptLab::new("compose-pull", 1, &[]);
     let lab = &scripts.lab;

@@ -9,6 +9,7 @@ fn until_ok(lab: &Lab, script: &str) -> String {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn unhealthy_members_keep_running_and_reach_each_other() {
     let lab = project(
         "compose-ready",
@@ -32,6 +33,7 @@ services:
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn container_keeps_its_files_until_it_is_recreated() {
     let lab = project(
         "compose-restart",
@@ -67,6 +69,7 @@ services:
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn one_off_command_shares_only_the_named_volumes() {
     let lab = project(
         "compose-run",
@@ -84,6 +87,7 @@ volumes: {named: }
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn stopped_containers_keep_their_files_until_rm() {
     let lab = project(
         "compose-stop",
@@ -110,6 +114,7 @@ services:
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn one_off_command_has_the_present_files_and_releases_nothing() {
     let lab = project(
         "compose-files-run",
@@ -141,6 +146,7 @@ volumes: {out: }
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn up_and_start_run_a_replica_that_has_exited() {
     let lab = project(
         "compose-exited",
@@ -169,6 +175,7 @@ services:
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn stop_does_not_vouch_for_a_node_that_is_down() {
     let lab = project_in(
         Lab::cluster("compose-lost", 1, 1),

@@ -7,6 +7,7 @@ use super::{project, sh};
 const RENAME: &str = "sed -i 's/^  old:/  new:/' compose.yaml";
 
 #[test]
+#[ignore = "soak: a further case"]
 fn two_names_of_a_service_never_write_one_path_of_the_host() {
     let lab = project(
         "rename-path",
@@ -60,11 +61,13 @@ fn writer_that_waits_for_a_node_counts(name: &str, mount: &str) {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn renamed_service_without_a_node_counts_as_a_writer_of_its_volume() {
     writer_that_waits_for_a_node_counts("waiting-volume", "db:/db");
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn renamed_service_without_a_node_counts_as_a_writer_of_its_path() {
     writer_that_waits_for_a_node_counts("waiting-path", "$PWD/../db:/db");
 }
@@ -113,6 +116,7 @@ services:
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn checkout_without_a_deployed_directory_does_not_empty_it() {
     let lab = project(
         "rename-checkout",
@@ -129,6 +133,7 @@ services:
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn rollback_takes_the_route_from_a_renamed_service_that_does_not_run() {
     let lab = project(
         "rename-route",

@@ -9,6 +9,7 @@ fn services(lab: &Lab) -> String {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn down_keeps_the_services_and_volumes_of_other_profiles_and_files() {
     let lab = project(
         "compose-down",
@@ -75,6 +76,7 @@ services:
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn reader_sees_what_a_tool_of_another_profile_writes() {
     let lab = project(
         "compose-reader",
@@ -97,6 +99,7 @@ services:
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn link_names_a_project_unless_its_target_already_does() {
     let lab = project("compose-link", "\nservices: {db: *base}");
     sh(

@@ -32,6 +32,7 @@ fn each_way_around_a_restricted_route_is_named() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn a_policy_widens_the_rules_of_its_service() {
     let site = closed_site(Guard::Accept);
     let created = site.admin("policy create --network shop_default --from service=shop_stranger --to service=shop_subject");
@@ -42,6 +43,7 @@ fn a_policy_widens_the_rules_of_its_service() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn a_rollback_leaves_a_route_with_the_service_that_has_it_now() {
     let site = closed_site(Guard::Allow);
     site.deploy(File { name: "renamed", ..File::CLOSED }, "").ok();

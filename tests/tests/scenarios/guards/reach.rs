@@ -23,6 +23,7 @@ fn a_prefix_opens_no_address_of_a_node() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn beyond_a_nat_a_private_address_is_a_node_only_if_the_node_answers_there() {
     let lab = Lab::new("two-sides", 2);
     let home = lab.site(2);
@@ -54,6 +55,7 @@ fn beyond_a_nat_a_private_address_is_a_node_only_if_the_node_answers_there() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn a_rule_matches_from_the_start_of_its_client_until_it_has_stopped() {
     let lab = Lab::cluster("last-words", 1, 0);
     let host = lab.host(1);

@@ -72,6 +72,7 @@ fn unused_images_go_when_the_disk_fills_and_a_full_disk_leaves_no_half_image() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn killed_daemon_and_power_cut_leave_only_complete_images() {
     let lab = Lab::new("image-crash", 1);
     let (host, _registry) = (lab.host(1), lab.registry(5000));
@@ -114,6 +115,7 @@ fn killed_daemon_and_power_cut_leave_only_complete_images() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn image_that_does_not_fit_leaves_a_manager_its_reserve_and_no_layers() {
     let lab = Lab::new("image-large", 2);
     let (manager, worker) = (lab.host(1), lab.host(2));

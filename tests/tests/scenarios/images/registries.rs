@@ -33,6 +33,7 @@ fn mirror_with_a_path_and_name_in_an_insecure_range_are_used() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn service_needs_no_credential_helper_and_downloads_each_manifest_once() {
     let lab = Lab::new("registry-helper", 1);
     let (host, program) = (lab.host(1), lab.dir().join("weft"));

@@ -119,6 +119,7 @@ fn podman_builds() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn docker_builds() {
     let lab = cluster("build-docker", 1, 1);
     let laptop = Laptop::new(&lab);
@@ -167,6 +168,7 @@ fn keys_of_builds_are_used_or_refused() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn sent_image_takes_layers_from_nodes_and_survives_the_first() {
     let lab = cluster("send-copies", 3, 0);
     let laptop = Laptop::new(&lab);
@@ -189,6 +191,7 @@ fn sent_image_takes_layers_from_nodes_and_survives_the_first() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn image_without_a_registry_outlives_the_nodes_that_had_it() {
     let lab = cluster("send-drained", 1, 2);
     let id = load(&lab, lab.host(3), "app:1", 2);

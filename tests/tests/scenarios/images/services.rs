@@ -65,6 +65,7 @@ fn one_download_serves_the_cluster_and_outlasts_tag_and_registry() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn service_keeps_its_own_image_while_the_registry_is_away() {
     let lab = hosts("image-own", 2);
     lab.found(1, 0);
@@ -96,6 +97,7 @@ fn service_keeps_its_own_image_while_the_registry_is_away() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn image_that_is_loaded_on_one_node_runs_on_all_of_its_platform() {
     let lab = hosts("image-loaded", 3);
     lab.found(1, 2);
@@ -163,6 +165,7 @@ fn credentials_reach_the_nodes_only_on_request_and_only_for_their_registry() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn index_is_pinned_and_unresolved_names_are_left_to_the_nodes() {
     let lab = hosts("image-index", 2);
     lab.found(1, 1);

@@ -4,6 +4,7 @@ use super::{hosts, publish};
 use crate::secrets::shell;
 
 #[test]
+#[ignore = "soak: a further case"]
 fn each_command_that_starts_or_ends_a_task_warns_first_and_once() {
     let lab = hosts("images-unnamed", 1);
     lab.found(1, 0);

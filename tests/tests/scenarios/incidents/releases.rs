@@ -48,6 +48,7 @@ fn bad_release_is_taken_back_within_30_seconds_at_any_rate() {
 }
 
 #[test]
+#[ignore = "soak: takes over half a minute"]
 fn quiet_release_is_probed_and_the_history_blames_it() {
     let stage = Stage::new(1, 0);
     let site = Site { stage: &stage, name: "shop" };

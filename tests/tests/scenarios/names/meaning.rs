@@ -23,6 +23,7 @@ fn deploy(lab: &Lab, stack: &str, text: &str) -> weft_tests::Output {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn names_in_stacks_are_their_own() {
     let lab = Lab::cluster("names-stacks", 1, 0);
     short_name_is_the_stacks_own_service(&lab);
@@ -70,6 +71,7 @@ networks: {{common: {{external: true}}, private: {{}}}}"
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn search_domain_does_not_answer_for_a_service() {
     let lab = Lab::cluster("names-search", 1, 0);
     let _server = lab.name_server(STRANGER, &lab.dir().join("asked"));
@@ -93,6 +95,7 @@ fn search_domain_does_not_answer_for_a_service() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn host_name_leads_to_its_container_and_hides_no_other_name() {
     let lab = Lab::cluster("names-hosts", 1, 1);
     let _server = lab.name_server(STRANGER, &lab.dir().join("asked"));
@@ -123,6 +126,7 @@ fn host_name_leads_to_its_container_and_hides_no_other_name() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn starting_tasks_find_each_other() {
     let lab = Lab::cluster("names-peers", 1, 1);
     lab.network("back", "10.20.0.0/24");
@@ -170,6 +174,7 @@ fn host_gateway_leads_to_the_node_of_the_task(lab: &Lab) {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn networks_of_a_node_and_of_the_cluster_cannot_share_a_name() {
     let lab = Lab::cluster_with_real_timers("names-networks", 1, 1);
     lab.network("shared", "10.20.0.0/24");
@@ -199,6 +204,7 @@ fn inspect_names_the_networks_host_and_none() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn name_of_a_node_leads_to_the_lan_beside_a_task_of_that_name() {
     let lab = Lab::cluster("names-of-nodes", 1, 0);
     let host = lab.host(1);

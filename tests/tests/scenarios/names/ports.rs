@@ -97,6 +97,7 @@ services:
 ";
 
 #[test]
+#[ignore = "soak: needs etcd"]
 fn etcd_forms_one_cluster_although_its_tasks_start_one_by_one() {
     let lab = Lab::new("names-etcd", 3);
     lab.hosts().for_each(|host| host.start());

@@ -171,6 +171,7 @@ fn docker_installs_a_plugin_that_gets_what_its_config_asks_for() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn plugin_outlives_the_daemon_and_returns_after_its_death_and_a_reboot() {
     let (lab, registry) = lab("plugin-life");
     let (host, data) = (lab.host(1), lab.dir().join("data"));

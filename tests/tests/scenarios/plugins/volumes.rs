@@ -89,6 +89,7 @@ fn volumes_are_created_used_and_removed_at_their_driver() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn volume_driver_applies_to_the_volumes_of_the_image() {
     let lab = alone("volume-of-image");
     let sh = |script: &str| shell(&lab, 1, script);
@@ -104,6 +105,7 @@ fn volume_driver_applies_to_the_volumes_of_the_image() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn each_mount_is_unmounted_once_despite_crashes() {
     let lab = alone("volume-crashes");
     let (host, data) = (lab.host(1), lab.dir().join("data"));
@@ -138,6 +140,7 @@ fn each_mount_is_unmounted_once_despite_crashes() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn driver_that_hangs_holds_up_only_its_users() {
     let lab = alone("volume-hang");
     let (host, data) = (lab.host(1), lab.dir().join("stuck"));
@@ -188,6 +191,7 @@ fn drivers_are_reached_by_tcp_and_tls() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn only_volumes_of_scope_local_bind_their_tasks() {
     let lab = Lab::new("volume-scopes", 2);
     lab.hosts().for_each(private_directories);
@@ -246,6 +250,7 @@ fn with_global_volume(name: &str) -> Lab {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn node_that_has_never_used_a_global_volume_does_it_no_harm() {
     let lab = with_global_volume("global-elsewhere");
     let sh = |script: &str| shell(&lab, 1, script);
@@ -269,6 +274,7 @@ fn node_that_has_never_used_a_global_volume_does_it_no_harm() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn task_gets_no_local_volume_while_its_plugin_is_away() {
     let lab = with_global_volume("global-away");
     let sh = |script: &str| shell(&lab, 1, script);
@@ -285,6 +291,7 @@ fn task_gets_no_local_volume_while_its_plugin_is_away() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn options_of_a_volume_on_the_node_are_judged_however_they_were_given() {
     let lab = alone("options-known");
     let sh = |script: &str| shell(&lab, 1, script);

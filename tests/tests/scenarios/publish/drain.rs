@@ -232,6 +232,7 @@ fn flows_of_a_dead_node_end_and_draining_has_a_limit() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn idle_connection_to_a_dead_node_ends_on_an_encrypted_network() {
     let lab = Lab::cluster("drain-secret", 1, 1);
     weft(&lab, "network create -d overlay -o encrypted shop").ok();

@@ -33,6 +33,7 @@ fn line(stream: &mut BufReader<TcpStream>) -> String {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn one_source_port_reaches_a_task_through_every_node() {
     let lab = Lab::cluster_with_real_timers("publish-same-port", 1, 2);
     lab.serve("web", &words("-p 8080:80 --constraint node.hostname==n1"));

@@ -31,6 +31,7 @@ fn doctor_says(host: &Host, setting: &str, pending: bool) {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn subnet_of_the_default_bridge_changes() {
     let lab = Lab::alone("set-bip", 1);
     let host = lab.host(1);
@@ -78,6 +79,7 @@ fn subnet_of_the_default_bridge_changes() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn daemon_starts_before_its_bridge_exists() {
     let lab = Lab::new("set-bridge", 1);
     let host = lab.host(1);
@@ -118,6 +120,7 @@ fn kill_daemon(mut daemon: Child) {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn daemon_starts_before_its_address_exists() {
     let lab = Lab::new("set-listen", 1);
     let host = lab.host(1);
@@ -150,6 +153,7 @@ fn daemon_starts_before_its_address_exists() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn file_modes_do_not_depend_on_the_umask() {
     let lab = Lab::new("set-umask", 1);
     let host = lab.host(1);

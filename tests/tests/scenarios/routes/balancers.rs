@@ -31,6 +31,7 @@ fn gets(lab: &Lab, from: usize, via: &str, flags: &str, expected: &str) {
 }
 
 #[test]
+#[ignore = "soak: needs HAProxy"]
 fn behind_a_tcp_balancer_a_visitor_cannot_choose_its_address() {
     let lab = Lab::cluster("tcp-balancer", 1, 1);
     let _ca = prepare(&lab, NINETY_DAYS);
@@ -57,6 +58,7 @@ fn behind_a_tcp_balancer_a_visitor_cannot_choose_its_address() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn node_that_reaches_no_task_fails_the_health_check() {
     let lab = Lab::cluster("edge-reach", 1, 1);
     let _ca = prepare(&lab, NINETY_DAYS);
@@ -73,6 +75,7 @@ fn node_that_reaches_no_task_fails_the_health_check() {
 }
 
 #[test]
+#[ignore = "soak: needs HAProxy"]
 fn behind_a_proxy_that_ends_tls_a_route_is_ready_and_has_a_password() {
     let lab = Lab::cluster("http-balancer", 1, 1);
     let ca = prepare(&lab, NINETY_DAYS);

@@ -20,6 +20,7 @@ fn allow_validation(lab: &Lab) {
 }
 
 #[test]
+#[ignore = "soak: takes over half a minute"]
 fn three_nodes_share_one_order_and_a_new_leader_continues() {
     let lab = Lab::cluster_with_real_timers("acme", 3, 0);
     let ca = prepare(&lab, NINETY_DAYS);

@@ -25,6 +25,7 @@ fn release(lab: &Lab, name: &str, port: u16, flags: &str) -> Output {
 }
 
 #[test]
+#[ignore = "soak: takes over half a minute"]
 fn bad_release_under_a_new_name_fails_and_is_rolled_back() {
     let lab = Lab::cluster("route-heir", 1, 0);
     let ca = prepare(&lab, NINETY_DAYS);
@@ -49,6 +50,7 @@ fn bad_release_under_a_new_name_fails_and_is_rolled_back() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn own_certificate_serves_until_the_first_order_has_succeeded() {
     let lab = Lab::cluster("own-to-acme", 1, 0);
     let ca = prepare(&lab, NINETY_DAYS);

@@ -66,6 +66,7 @@ fn disturb(lab: &Lab, ca: &Pebble<'_>, round: u16) {
 }
 
 #[test]
+#[ignore = "soak: takes over half a minute"]
 fn no_request_is_lost_in_updates_renewals_and_restarts() {
     let lab = &Lab::cluster("route-load", 1, 1);
     let ca = &prepare(lab, 45);

@@ -71,6 +71,7 @@ fn play(name: &str, command: Option<&str>) {
 }
 
 #[test]
+#[ignore = "soak: takes over half a minute"]
 fn automatic_rollback_returns_moved_routes() {
     play("routes-back", None);
 }
@@ -82,6 +83,7 @@ fn rollback_of_one_service_returns_moved_routes() {
 }
 
 #[test]
+#[ignore = "soak: takes over half a minute"]
 fn no_rollback_returns_to_a_certificate_that_has_expired() {
     let lab = Lab::cluster("expired-way-back", 1, 0);
     let ca = prepare(&lab, NINETY_DAYS);

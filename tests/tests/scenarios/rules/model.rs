@@ -68,6 +68,7 @@ fn passes(to: SocketAddr, protocol: Protocol, patience: Duration) -> bool {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn verdicts_equal_those_of_the_model() {
     let (lab, _servers) = cluster("rules-model");
     let seed = setting("WEFT_SEED").unwrap_or_else(|| if soak() { rand::random() } else { 1 });

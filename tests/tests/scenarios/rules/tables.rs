@@ -8,6 +8,7 @@ use super::{cluster, flows, pid};
 use crate::publish::{weft, words};
 
 #[test]
+#[ignore = "soak: a further case"]
 fn busy_task_leaves_others_their_replies_and_flows_and_is_reported() {
     let (lab, _servers) = cluster("rules-tables");
     for (name, flags) in [("echo", ""), ("busy", "--accept none "), ("quiet", "--accept none ")] {

@@ -11,6 +11,7 @@ use crate::{
 };
 
 #[test]
+#[ignore = "soak: a further case"]
 fn names_and_their_rules_outlive_the_daemon_and_an_upgrade() {
     let (lab, _servers) = cluster("names-alone");
     let host = lab.host(2);

@@ -122,6 +122,7 @@ impl Story<'_> {
 }
 
 #[test]
+#[ignore = "soak: takes over half a minute"]
 fn rotation_at_any_moment_leaves_a_bad_release_as_it_is() {
     let lab = &Lab::cluster("rotations", 1, 0);
     fs::write(lab.dir().join("shop.yml"), SHOP).unwrap();
@@ -140,6 +141,7 @@ fn rotation_at_any_moment_leaves_a_bad_release_as_it_is() {
 const FUSSY: &str = "sh -c '! grep -q bad /run/secrets/pw && exec sleep 1000'";
 
 #[test]
+#[ignore = "soak: a further case"]
 fn slots_that_two_updates_have_not_reached_keep_their_content() {
     let lab = Lab::cluster("second-rotation", 1, 0);
     let sh = |script: &str| shell(&lab, 1, script);
@@ -166,6 +168,7 @@ fn slots_that_two_updates_have_not_reached_keep_their_content() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn deployment_judges_the_other_users_of_its_secret_and_rolls_back_without_it() {
     let lab = Lab::cluster("shared-secret", 1, 0);
     let sh = |script: &str| shell(&lab, 1, script);
@@ -192,6 +195,7 @@ secrets: {{pw: {secret}}}",
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn stale_file_gets_its_warning_also_after_a_rollback() {
     let lab = Lab::cluster("stale-file", 1, 0);
     let sh = |script: &str| shell(&lab, 1, script);
@@ -207,6 +211,7 @@ secrets: {pw: {content: jan}}";
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn one_off_command_from_an_old_checkout_changes_nothing_for_the_services() {
     let lab = Lab::cluster("old-checkout", 1, 0);
     let sh = |script: &str| shell(&lab, 1, script);

@@ -56,6 +56,7 @@ fn install_reboot(host: &Host, laptop: &Laptop) {
 }
 
 #[test]
+#[ignore = "soak: takes minutes"]
 fn ci_releases_servers_reboot_and_a_death_is_one_alert() {
     const PAGE: &str = include_str!("../../../../docs/guides/team.md");
     let lab = Lab::new("team", 3);
@@ -113,6 +114,7 @@ fn ci_releases_servers_reboot_and_a_death_is_one_alert() {
 }
 
 #[test]
+#[ignore = "soak: takes over half a minute"]
 fn reboot_drains_a_paused_node_and_waits_for_a_degraded_service() {
     let lab = Lab::new("degraded", 2);
     let laptop = lab.servers();

@@ -63,6 +63,7 @@ fn a_rotation_ends_every_credential_and_a_renewal_ends_the_former_one() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn a_planned_rotation_waits_for_every_holder() {
     let lab = lab_with_holders("kept-users");
     let admin = |line: &str| lab.host(1).cli(line);
@@ -88,6 +89,7 @@ fn a_planned_rotation_waits_for_every_holder() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn a_rotation_that_replaces_another_names_the_keys_of_that() {
     let lab = lab_with_holders("replaced-rotation");
     let admin = |line: &str| lab.host(1).cli(line);

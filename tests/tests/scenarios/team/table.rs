@@ -226,6 +226,7 @@ pub(crate) fn cluster(name: &str) -> (Lab, impl Sized + use<>, String) {
 }
 
 #[test]
+#[ignore = "soak: takes over half a minute"]
 fn no_method_shows_or_changes_another_stack() {
     let (lab, _registry, image) = cluster("team-table");
     let weft = |line: &str| lab.host(1).cli(line).ok();

@@ -54,6 +54,7 @@ fn host_directory(lab: &Lab) -> String {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn corrected_constraint_does_not_put_a_renamed_service_beside_its_former_name() {
     let lab = labelled("apart-rename", 2);
     let path = host_directory(&lab);
@@ -100,6 +101,7 @@ fn lose_member(name: &str, lost: usize) -> Lab {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn forget_spares_the_member_that_survives() {
     let lab = lose_member("apart-forget", 3);
     let sh = |script: &str| shell(&lab, 1, script);
@@ -117,6 +119,7 @@ fn forget_spares_the_member_that_survives() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn restore_spares_the_member_that_survives() {
     let lab = lose_member("apart-restore", 2);
     let sh = |script: &str| shell(&lab, 1, script);
@@ -137,6 +140,7 @@ fn restore_of_one_member_never_replaces_the_files_of_another() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn members_without_a_binding_are_saved_and_restored_by_their_nodes() {
     let lab = labelled("apart-unbound", 3);
     let sh = |script: &str| shell(&lab, 1, script);
@@ -157,6 +161,7 @@ fn members_without_a_binding_are_saved_and_restored_by_their_nodes() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn restore_for_a_standby_leaves_the_binding_with_the_primary() {
     let lab = labelled("apart-standby", 2);
     let sh = |script: &str| shell(&lab, 1, script);
@@ -175,6 +180,7 @@ fn restore_for_a_standby_leaves_the_binding_with_the_primary() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn bind_on_a_node_without_a_label_advises_deleting_no_copy_of_a_member() {
     let lab = labelled("apart-unlabelled", 3);
     let sh = |script: &str| shell(&lab, 1, script);

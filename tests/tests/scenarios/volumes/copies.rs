@@ -10,6 +10,7 @@ const SLOW: &str =
 echo start >>/data/log; sleep 1000 & wait";
 
 #[test]
+#[ignore = "soak: a further case"]
 fn no_container_starts_beside_a_writer_that_is_ending() {
     let lab = Lab::cluster("volumes-writer", 1, 0);
     let sh = |script: &str| shell(&lab, 1, script);
@@ -78,6 +79,7 @@ fn no_container_starts_beside_a_task_that_is_stopped_by_hand() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn restore_keeps_the_unnamed_volumes_of_newer_tasks() {
     let lab = Lab::cluster_with_real_timers("volumes-unnamed", 1, 2);
     let sh = |script: &str| shell(&lab, 1, script);
@@ -118,6 +120,7 @@ fn restore_keeps_the_unnamed_volumes_of_newer_tasks() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn restored_cluster_neither_serves_nor_deletes_a_copy_on_a_guess() {
     let lab = Lab::cluster_with_real_timers("volumes-fork", 1, 2);
     let sh = |script: &str| shell(&lab, 1, script);
@@ -152,6 +155,7 @@ fn restored_cluster_neither_serves_nor_deletes_a_copy_on_a_guess() {
 }
 
 #[test]
+#[ignore = "soak: a further case"]
 fn volumes_return_with_a_node_that_has_left_even_if_they_are_empty() {
     let lab = Lab::cluster("volumes-leave", 1, 1);
     create_db(&lab, "--constraint node.hostname==n2").ok();
