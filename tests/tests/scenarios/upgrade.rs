@@ -85,8 +85,10 @@ fn rolling_upgrade_interrupts_nothing() {
         }
         // Managers of both releases have applied the same log, and must have the same result.
         eventually("the managers show the same objects", PATIENCE, || {
-            let shown =
-                |n| lab.host(n).sh("weft service inspect web; weft network inspect shop").text();
+            let shown = |n| {
+                let inspect = |line| lab.host(n).cli(line).text();
+                Ok::<_, String>(inspect("service inspect web")? + &inspect("network inspect shop")?)
+            };
             let all = [shown(1)?, shown(2)?, shown(3)?];
             all.iter().all(|one| *one == all[0]).then_some(()).ok_or(all.join("\n"))
         });

@@ -3,12 +3,12 @@
 use std::{sync::Arc, time::Duration};
 
 use weft_model::{
-    Cluster, Command, NodeId, Rejected, ServiceId, TaskId, Time,
+    Cluster, Command, NetworkId, NodeId, Rejected, ServiceId, TaskId, Time,
     command::{NewNode, UpdateKind},
     fixtures,
-    object::{ExtraToken, NodeDescription, NodeState, Slot},
+    object::{ClusterSpec, ExtraToken, NodeDescription, NodeState, Slot, Subnet},
     schema::LEVEL,
-    spec::{Access, ContainerSpec, Missing, Mount, NodeSpec, Role, ServiceSpec},
+    spec::{Access, ContainerSpec, Missing, Mount, NetworkSpec, NodeSpec, Role, ServiceSpec},
     stack,
 };
 
@@ -118,6 +118,24 @@ fn entries_have_the_results_of_their_level() {
         state.cluster().unwrap().tokens.extra.len() == 2
     };
     assert_eq!(first_with(keeps_expired), 3);
+
+    let moves_port_in_use = |state: &mut State| {
+        let (mut spec, range) = (NetworkSpec::overlay("net"), "10.0.0.0/24".parse().unwrap());
+        spec.options.insert("encrypted".into(), "true".into());
+        let subnets = vec![Subnet {
+            cidr: range,
+            gateway: "10.0.0.1".parse().unwrap(),
+            range,
+            auxiliary: Default::default(),
+            cursor: None,
+            resting: Default::default(),
+        }];
+        let (id, vni) = (NetworkId::from_bytes([1; 32]), Some(65_536));
+        write(state, Command::CreateNetwork { id, spec, vni, subnets }).unwrap();
+        let spec = ClusterSpec { wireguard_port: 4500, ..ClusterSpec::default() };
+        write(state, Command::UpdateCluster { expect: None, spec }).is_ok()
+    };
+    assert_eq!(first_with(moves_port_in_use), 3);
 
     let has_unique_versions = |state: &mut State| {
         deploy(state, database("rootfs:/a"));
