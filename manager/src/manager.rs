@@ -316,6 +316,11 @@ impl Manager {
         self.core.sessions.applied(node)
     }
 
+    /// Returns why this manager has refused the last session of a node, if it has.
+    pub fn refusal(&self, node: NodeId) -> Option<weft_model::Rejected> {
+        self.core.sessions.refusal(node)
+    }
+
     /// Waits until the Raft engine has failed; the process must be restarted then.
     pub async fn fatal(&self) -> FatalError {
         self.core.store.fatal().await

@@ -61,6 +61,14 @@ impl Filters {
         values.try_for_each(|value| read(value).map(drop)).map_err(|why| wrong(key, why))
     }
 
+    /// Checks that each value of the key is one of the words, ignoring case.
+    fn check_words(&self, key: &str, words: &[&str]) -> Result<(), FilterError> {
+        self.check(key, |value| match words.iter().any(|word| word.eq_ignore_ascii_case(value)) {
+            true => Ok(()),
+            false => Err(format!("unknown value {:?}: use {}", shown(value), words.join(", "))),
+        })
+    }
+
     pub fn all(&self, key: &str) -> impl Iterator<Item = &str> {
         self.0.get(key).into_iter().flatten().map(String::as_str)
     }

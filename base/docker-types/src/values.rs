@@ -106,6 +106,7 @@ pub fn option(text: &str) -> Result<(String, String), String> {
 
 /// Parses `K=V`, or `K` for the value in the local environment; an unset `K` is returned as is.
 pub fn env(text: &str) -> Result<String, String> {
+    env_file::check_visible(text.split_once('=').map_or(text, |(name, _)| name))?;
     match text.split_once('=') {
         Some(("", _)) => Err("the variable name before `=` is empty".into()),
         Some(_) => Ok(text.into()),

@@ -7,6 +7,8 @@ use std::{
     rc::Rc,
 };
 
+use weft_docker_types::values::env_file::check_visible;
+
 use crate::{
     STANDALONE,
     budget::Budget,
@@ -426,6 +428,9 @@ impl<'a> Loader<'a> {
         }
         if let Some(given) = service.remove("environment") {
             merge(&mut all, given, "", &mut self.budget)?;
+        }
+        for (name, node) in all.entries() {
+            check_visible(name).map_err(|why| node.diagnostic(why))?;
         }
         let Some(map) = all.map_mut() else { return Ok(()) };
         for (name, node) in map.iter_mut().filter(|(_, node)| node.text().is_empty()) {

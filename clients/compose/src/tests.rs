@@ -152,6 +152,14 @@ fn byte_order_mark_inside_a_file_of_variables_is_refused() {
 }
 
 #[test]
+fn invisible_character_in_a_name_of_the_environment_is_refused() {
+    for keys in ["environment: {A\u{200b}: b}", "environment: [A\u{200b}=b]"] {
+        let error = read(&[("1.yml", &web(keys))]).err().expect(keys).to_string();
+        assert!(error.contains("1.yml:3: ") && error.contains("U+200B"), "{error}");
+    }
+}
+
+#[test]
 fn warnings_name_file_line_and_key() {
     for (keys, warning) in [
         ("build: {contxt: .}", "1.yml:3: services.web.build.contxt: unknown key"),

@@ -1,7 +1,7 @@
 //! Judges a node by its state and its own report.
 
 use weft_model::{
-    Node, Time,
+    Node, Rejected, Time,
     object::NodeHealth,
     spec::{Availability, Role},
 };
@@ -15,6 +15,8 @@ pub struct Standing {
     pub lacks_vote: bool,
     /// Whether it has said that its daemon stops, as at a reboot.
     pub has_announced_stop: bool,
+    /// Why its daemon, which runs, gets no session.
+    pub refusal: Option<Rejected>,
     /// Whether its heartbeats have stopped, whatever the state says.
     pub is_unheard: bool,
     pub is_store_full: bool,
@@ -32,7 +34,8 @@ pub fn judge(node: &Node, standing: &Standing, now: Time) -> Vec<Problem> {
     if !node.in_touch() {
         problems.iter_mut().for_each(|problem| problem.severity = Severity::Note);
         let is_drained = node.spec.availability == Availability::Drain;
-        let is_planned = node.left || is_drained || standing.has_announced_stop;
+        let is_stopped = standing.has_announced_stop && standing.refusal.is_none();
+        let is_planned = node.left || is_drained || is_stopped;
         let severity = if is_planned { Severity::Warning } else { Severity::Critical };
         // Clients may still use its address, so it is shown. But its owner needs no alert.
         if node.left || is_drained && node.spec.role == Role::Worker {
@@ -41,14 +44,16 @@ pub fn judge(node: &Node, standing: &Standing, now: Time) -> Vec<Problem> {
             patience = Problem::PLANNED;
         }
         let state = state(convert::node::state(node.state));
-        let text =
-            format!("{subject} is {state} for {}: {}", span(now.since(node.since)), node.message);
+        let refusal = standing.refusal.as_ref();
+        let why = refusal.map_or_else(|| node.message.clone(), Rejected::to_string);
+        let text = format!("{subject} is {state} for {}: {why}", span(now.since(node.since)));
+        let hint = refusal.and_then(Rejected::hint).unwrap_or_else(doctor);
         problems.insert(
             0,
             Problem {
                 patience,
                 may_recur: !is_planned,
-                ..subject.problem("away", severity, text, doctor())
+                ..subject.problem("away", severity, text, hint)
             },
         );
     } else if standing.is_unheard {

@@ -149,6 +149,7 @@ fn of_nodes(manager: &Manager, state: &State, now: Time) -> Vec<Problem> {
             is_unheard: manager.is_leader()
                 && heard.get(&node.id).is_some_and(|at| at.elapsed() > UNHEARD),
             has_announced_stop: node.message == STOPPED,
+            refusal: manager.refusal(node.id),
             is_store_full: status.short_of_room.contains(&node.number),
             unenforced: guards::unenforced(manager, state, node),
         };

@@ -144,7 +144,7 @@ impl<L: StateStore> Session<'_, L> {
         outbound: mpsc::Sender<ToWorker>,
     ) -> Result<std::convert::Infallible, SessionEnd> {
         if let Err(end) = self.describe(hello).await {
-            self.registered.refuse();
+            self.registered.refuse(&end);
             return Err(end);
         }
         let mut changes = self.handler.state_store.watch();

@@ -10,7 +10,7 @@ use tokio::{
     sync::{Notify, oneshot},
     time::Instant,
 };
-use weft_model::NodeId;
+use weft_model::{NodeId, Rejected};
 
 use super::{SessionEnd, Start, changes::Changes};
 
@@ -38,6 +38,8 @@ struct Table {
     ended: BTreeMap<NodeId, Instant>,
     /// Nodes whose last heartbeat was the report that their daemon is stopped.
     stopped: BTreeSet<NodeId>,
+    /// Why the last session of these nodes was refused.
+    refused: BTreeMap<NodeId, Rejected>,
 }
 
 #[derive(Debug)]
@@ -102,6 +104,7 @@ impl Sessions {
         let entry = Entry { serial, start, heard: now, progress, ended: sender };
         table.ended.remove(&node);
         table.stopped.remove(&node);
+        table.refused.remove(&node);
         if let Some(older) = table.by_node.insert(node, entry) {
             let _ = older.ended.send(SessionEnd::Replaced { boot_id: boot });
         }
@@ -143,11 +146,17 @@ impl Sessions {
         self.table().stopped.clone()
     }
 
+    /// Returns why the node's last session was refused, if it was.
+    pub fn refusal(&self, node: NodeId) -> Option<Rejected> {
+        self.table().refused.get(&node).cloned()
+    }
+
     /// Ends the session of a node that leaves, so that its heartbeats no longer count.
     pub fn close(&self, node: NodeId) {
         let mut table = self.table();
         table.ended.remove(&node);
         table.stopped.remove(&node);
+        table.refused.remove(&node);
         if let Some(entry) = table.by_node.remove(&node) {
             let _ = entry.ended.send(SessionEnd::Left);
         }
@@ -225,10 +234,13 @@ impl Registered {
     }
 
     /// Removes the session as if it had never existed, because the node was refused.
-    pub(super) fn refuse(&self) {
+    pub(super) fn refuse(&self, end: &SessionEnd) {
         let mut table = self.sessions.table();
         if table.by_node.get(&self.node).is_some_and(|entry| entry.serial == self.serial) {
             table.by_node.remove(&self.node);
+            if let SessionEnd::Refused(why) = end {
+                table.refused.insert(self.node, why.clone());
+            }
         }
     }
 

@@ -295,6 +295,19 @@ async fn complete_assignments_are_followed_by_differences() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn refusal_of_an_old_release_is_kept_until_the_node_has_a_session() {
+    let fixture = Fixture::new();
+    let old = fixture.connect(16);
+    let engine_version = weft_model::schema::release(weft_model::schema::PREVIOUS);
+    old.hello_as("1", NodeDescription { engine_version, ..description(WORKER) }).await;
+    assert!(matches!(old.end().await, SessionEnd::Refused(_)));
+    let refusal = fixture.sessions.refusal(WORKER).unwrap();
+    assert!(refusal.to_string().contains("it runs Weft"), "{refusal}");
+    let _session = fixture.connected().await;
+    assert_eq!(fixture.sessions.refusal(WORKER), None);
+}
+
+#[tokio::test(start_paused = true)]
 async fn simultaneous_changes_are_sent_together_and_unrelated_ones_skipped() {
     let fixture = Fixture::new();
     let (mut worker, _, complete) = fixture.connected().await;

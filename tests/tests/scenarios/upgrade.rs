@@ -104,4 +104,15 @@ fn rolling_upgrade_interrupts_nothing() {
     let joined = joiner.weft(&["cluster", "join", "--token", &token, &manager]);
     joined.refused(1, &[&format!("runs Weft {}", release(PREVIOUS)), "install"]);
     eventually("the service is listed", PATIENCE, || lab.host(1).cli("service ps web").text());
+
+    let (worker, cause) = (lab.host(4), format!("it runs Weft {}", release(PREVIOUS)));
+    worker.stop();
+    worker.runs(&old);
+    worker.start();
+    for command in ["top", "doctor"] {
+        eventually("the leader says why it refuses the worker", PATIENCE, || {
+            let said = lab.host(lab.leader(1)?).cli(command);
+            said.stdout.contains(&cause).then_some(()).ok_or(said.to_string())
+        });
+    }
 }

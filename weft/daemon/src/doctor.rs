@@ -307,7 +307,9 @@ fn quorum(
         away: away
             .map(|node| {
                 let name = node.description.hostname.clone();
-                (name, node.state.word().to_owned(), now.since(node.since), why_away(node))
+                let why =
+                    manager.refusal(node.id).map_or_else(|| why_away(node), |it| it.to_string());
+                (name, node.state.word().to_owned(), now.since(node.since), why)
             })
             .collect(),
         refused: refused.collect(),

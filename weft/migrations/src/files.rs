@@ -71,7 +71,12 @@ pub enum Error {
         state_dir.display(), weft_model::spec::escape(release, 40), STEPS.len()
     )]
     Newer { state_dir: PathBuf, found: usize, release: String },
-    #[error("{} is damaged; remove it, unless a later release has used this directory", path.display())]
+    /// Without the file the steps would run again, and undo what the user has changed since.
+    #[error(
+        "{} is damaged; unless a later release has used this directory, replace its content with \
+         {{\"format\": {}, \"release\": \"{VERSION}\"}}",
+        path.display(), STEPS.len()
+    )]
     Damaged { path: PathBuf, source: serde_json::Error },
     #[error("cannot migrate {}", path.display())]
     Io { path: PathBuf, source: io::Error },

@@ -12,9 +12,30 @@ use crate::{
 type Given = [(String, String)];
 type Result<T> = std::result::Result<T, FilterError>;
 
+/// Docker takes any state as a desired one.
+const TASK_STATES: [&str; 15] = [
+    "running",
+    "ready",
+    "shutdown",
+    "remove",
+    "new",
+    "allocated",
+    "pending",
+    "assigned",
+    "accepted",
+    "preparing",
+    "starting",
+    "complete",
+    "failed",
+    "rejected",
+    "orphaned",
+];
+
 pub fn nodes(given: &Given) -> Result<impl Fn(&v1::Node) -> bool + use<>> {
     let filters =
         Filters::new(given, &["id", "label", "membership", "name", "node.label", "role"])?;
+    filters.check_words("membership", &["accepted", "pending"])?;
+    filters.check_words("role", &["manager", "worker"])?;
     Ok(move |node: &v1::Node| {
         let spec = node.spec.clone().unwrap_or_default();
         filters.prefix_of("id", &node.id)
@@ -53,6 +74,7 @@ pub fn tasks(
 ) -> Result<(impl Fn(ShownTask<'_>) -> bool + use<>, Filters)> {
     let keys = [&["desired-state", "id", "name", "runtime"], other_keys].concat();
     let filters = Filters::new(given, &keys)?;
+    filters.check_words("desired-state", &TASK_STATES)?;
     let others = filters.clone();
     let matches = move |task: ShownTask<'_>| {
         filters.word("desired-state", task.desired_state)
@@ -67,6 +89,7 @@ pub fn networks(given: &Given) -> Result<impl Fn(&v1::Network) -> bool + use<>> 
     let keys = ["dangling", "driver", "id", "label", "name", "scope", "type"];
     let filters = Filters::new(given, &keys)?;
     filters.check("dangling", boolean)?;
+    filters.check_words("type", &["builtin", "custom"])?;
     let names = filters.pattern("name")?;
     Ok(move |network: &v1::Network| {
         let spec = network.spec.clone().unwrap_or_default();
@@ -143,6 +166,15 @@ mod tests {
         let matches = |filter| nodes(&given(filter)).unwrap()(&node);
         assert_eq!(["label=disk=ssd", "node.label=zone=a", "name=web"].map(matches), [true; 3]);
         assert_eq!(["label=zone", "node.label=disk", "name=eb1"].map(matches), [false; 3]);
+    }
+
+    #[test]
+    fn mistyped_word_is_refused_with_the_choices() {
+        let error = nodes(&given("role=boss")).err().unwrap().to_string();
+        assert_eq!(error, "--filter role: unknown value \"boss\": use manager, worker");
+        assert!(networks(&given("type=foo")).is_err());
+        assert!(tasks(&given("desired-state=runing"), &[]).is_err());
+        assert!(tasks(&given("desired-state=Accepted"), &[]).is_ok());
     }
 
     #[test]

@@ -1,6 +1,8 @@
 //! The lines of a file of environment variables: `.env`, `env_file` and `--env-file`.
 
-use crate::text::escape::hidden;
+use std::sync::LazyLock;
+
+use regex::Regex;
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
@@ -45,13 +47,23 @@ pub fn variable(line: &str, syntax: Syntax) -> Result<Option<Variable<'_>>, Stri
 /// Docker takes every name without spaces, and Compose fewer. Of those, only names are refused that
 /// look like another one.
 fn check_name(name: &str) -> Result<(), String> {
-    match name.chars().find(|c| c.is_whitespace() || hidden(*c)) {
-        None if !name.is_empty() => Ok(()),
-        None | Some(' ' | '\t') => {
-            Err("invalid variable name: expected NAME=VALUE, without spaces in the name".into())
-        }
-        Some(other) => Err(invisible(other)),
+    if name.is_empty() || name.contains([' ', '\t']) {
+        return Err("invalid variable name: expected NAME=VALUE, without spaces in the name".into());
     }
+    check_visible(name)
+}
+
+/// Refuses a variable's name that looks like another one, wherever it is written.
+pub fn check_visible(name: &str) -> Result<(), String> {
+    static INVISIBLE: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r"[\p{Default_Ignorable_Code_Point}\p{Control}\s&&[^ ]]").expect("it is valid")
+    });
+    // Compiling the expression would take most of the time of a short command.
+    if name.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Ok(());
+    }
+    let found = INVISIBLE.find(name).and_then(|found| found.as_str().chars().next());
+    found.map_or(Ok(()), |character| Err(invisible(character)))
 }
 
 fn invisible(character: char) -> String {
@@ -94,6 +106,9 @@ mod tests {
             ("# end\u{feff}PORT=hunter2", "U+FEFF"),
             ("PORT\u{200b}=hunter2", "U+200B"),
             ("MY\u{a0}PORT=hunter2", "U+00A0"),
+            ("PO\u{ad}RT=hunter2", "U+00AD"),
+            ("PORT\u{fe0f}=hunter2", "U+FE0F"),
+            ("\u{3164}PORT=hunter2", "U+3164"),
             ("\u{1a}", "U+001A"),
             ("MY PORT=hunter2", "without spaces"),
             ("=hunter2", "expected NAME=VALUE"),

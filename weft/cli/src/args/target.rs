@@ -8,7 +8,7 @@ use super::{
 use crate::error::{CliError, Result};
 
 /// The value of `--node` for the node of the connected daemon.
-pub(super) const OWN: &str = "self";
+pub(crate) const OWN: &str = "self";
 
 /// Checks that the command can follow the options that select a host.
 pub fn check(cli: &Cli, matches: &ArgMatches) -> Result {

@@ -211,7 +211,7 @@ async fn ps(client: &Client, args: &NodePsArgs, context: &mut Context<'_>) -> Re
         tasks.extend(service::tasks(client, &what("node ps", name), request).await?);
     }
     let resolve = Resolve::unless(args.no_resolve);
-    service::print_tasks(tasks, &args.list, resolve, context)
+    service::print_tasks(client, tasks, &args.list, resolve, context).await
 }
 
 /// Returns whether the flags change the node's spec.

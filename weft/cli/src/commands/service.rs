@@ -29,6 +29,7 @@ use crate::{
             ServiceChanges, ServiceCommand, ServiceCreateArgs, ServiceInspectArgs, ServicePsArgs,
             ServiceRollbackArgs, ServiceScaleArgs, ServiceUpdateArgs,
         },
+        target::OWN,
     },
     error::{CliError, Result},
     output::list,
@@ -221,18 +222,23 @@ async fn ps(client: &Client, args: &ServicePsArgs, context: &mut Context<'_>) ->
         }
     }
     if failed.is_none() || !all.is_empty() {
-        print_tasks(all, &args.list, Resolve::unless(args.no_resolve), context)?;
+        print_tasks(client, all, &args.list, Resolve::unless(args.no_resolve), context).await?;
     }
     failed.map_or(Ok(()), Err)
 }
 
-pub fn print_tasks(
+pub async fn print_tasks(
+    client: &Client,
     mut tasks: Vec<v1::Task>,
     args: &ListArgs,
     resolve: Resolve,
     context: &mut Context<'_>,
 ) -> Result {
     let (matches, filters) = lists::tasks(&args.filters, &["node"])?;
+    let own = match filters.all("node").any(|node| node == OWN) {
+        true => Some(super::node::get_node(client, OWN).await?.id),
+        false => None,
+    };
     // A host name such as db1 may also be the start of another node's ID.
     let hosts =
         std::collections::BTreeSet::from_iter(tasks.iter().map(|it| it.node_hostname.clone()));
@@ -241,6 +247,7 @@ pub fn print_tasks(
         matches(ShownTask { id: &task.id, name: &task.name, desired_state })
             && filters.any("node", |node| {
                 task.node_hostname == node
+                    || (node == OWN && own.as_ref() == Some(&task.node_id))
                     || (task.node_id.starts_with(node) && !hosts.contains(node))
             })
     });

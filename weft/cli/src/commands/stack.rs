@@ -121,7 +121,8 @@ async fn ps(client: &Client, args: &StackPsArgs, context: &mut Context<'_>) -> R
         let why = format!("nothing found in stack: {}", shown(stack));
         return Err(CliError::refused(what, why).or_hint("weft stack ls"));
     }
-    service::print_tasks(tasks, &args.of.list, Resolve::unless(args.no_resolve), context)
+    service::print_tasks(client, tasks, &args.of.list, Resolve::unless(args.no_resolve), context)
+        .await
 }
 
 /// Prints the changes that were made, and returns the objects that are still in use.

@@ -229,6 +229,7 @@ async fn lists_with_templates_and_filters() {
              \"Name\":\"blue\",\"Scope\":\"cluster\"}\n",
         ),
         ("service ls --format '{{.Name}} {{.Replicas}}'", "web 2/3\n"),
+        ("service ps web -f node=self --format {{.Node}}", "n1\nn1\nn1\n"),
         (
             "service ps web --filter desired-state=running --format '{{.Name}} {{.Node}}'",
             "web.1 n1\nweb.2 n1\n",

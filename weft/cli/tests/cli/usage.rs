@@ -47,6 +47,7 @@ const RUN_USAGE: &[Case] = &[
     ("--add-host a:banana", &["banana"]),
     ("--dns banana", &["banana"]),
     ("-e =x", &["--env", "name before `=` is empty"]),
+    ("-e A\u{200b}=x", &["--env", "U+200B"]),
     ("-l =x", &["empty"]),
     ("--stop-signal NONSENSE", &["NONSENSE"]),
     ("--stop-signal 99", &["1 to 64"]),

@@ -25,6 +25,12 @@ pub(super) fn plan(host: &Host<'_>) -> Result<Vec<Change>, Error> {
     };
     let path = host.state_dir.join(DEFAULTS);
     let is_due = is_kept && !path.exists();
+    if is_due {
+        tracing::warn!(
+            file = %path.display(),
+            "this host keeps its routes to overlays, and forwards between its own links; remove the file to end both"
+        );
+    }
     Ok(Vec::from_iter(is_due.then(|| Change::Write { path, bytes: SETTINGS.into() })))
 }
 

@@ -109,6 +109,18 @@ fn only_a_host_that_has_behaved_as_0_2_0_keeps_its_settings() {
 }
 
 #[test]
+fn advised_repair_of_the_format_repeats_no_step() {
+    let dir = unpacked("0.2.0");
+    migrate(&Host { compatibility: Some("0.5"), ..host(dir.path()) }).unwrap();
+    fs::write(dir.path().join(LEFT_BEHIND), r#"{"host": true}"#).unwrap();
+    fs::write(dir.path().join(FORMAT), "").unwrap();
+    let error = migrate(&host(dir.path())).unwrap_err().to_string();
+    fs::write(dir.path().join(FORMAT), &error[error.find('{').unwrap()..]).unwrap();
+    migrate(&host(dir.path())).unwrap();
+    assert!(!dir.path().join(DEFAULTS).exists());
+}
+
+#[test]
 fn new_directory_gets_only_the_present_format() {
     let dir = tempfile::tempdir().unwrap();
     migrate(&Host { compatibility: Some("0.2"), ..host(dir.path()) }).unwrap();

@@ -91,7 +91,7 @@ pub async fn run(client: &Client, args: ComposeArgs, context: &mut Context<'_>) 
                 tasks.extend(life_cycle::tasks(client, name).await?);
             }
             tasks.retain(|task| all || is_wanted(task));
-            service::print_tasks(tasks, &list, Resolve::unless(false), context)
+            service::print_tasks(client, tasks, &list, Resolve::unless(false), context).await
         }
         ComposeCommand::Logs { flags, no_log_prefix, services, index, .. } => {
             let names = Vec::from_iter(

@@ -344,8 +344,8 @@ serve!(NodeService, fake, {
         ListNodesResponse { nodes: fake.state().nodes.clone(), ..Default::default() }
     }
     fn get(request: GetNodeRequest) -> GetNodeResponse {
-        let name = request.node;
         let state = fake.state();
+        let name = if request.node == "self" { state.info.node_id.clone() } else { request.node };
         let node = state.nodes.iter().find(|node| node.hostname == name || node.id == name);
         GetNodeResponse { node: Some(found(node, "node", &name)?.clone()), in_raft: None }
     }
