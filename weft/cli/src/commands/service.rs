@@ -236,7 +236,10 @@ pub async fn print_tasks(
 ) -> Result {
     let (matches, filters) = lists::tasks(&args.filters, &["node"])?;
     let own = match filters.all("node").any(|node| node == OWN) {
-        true => Some(super::node::get_node(client, OWN).await?.id),
+        true => {
+            let request = v1::GetNodeRequest { node: OWN.to_owned() };
+            call!(client, "--filter node", nodes.get(request))?.node.map(|node| node.id)
+        }
         false => None,
     };
     // A host name such as db1 may also be the start of another node's ID.
