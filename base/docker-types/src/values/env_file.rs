@@ -47,16 +47,17 @@ pub fn variable(line: &str, syntax: Syntax) -> Result<Option<Variable<'_>>, Stri
 /// Docker takes every name without spaces, and Compose fewer. Of those, only names are refused that
 /// look like another one.
 fn check_name(name: &str) -> Result<(), String> {
+    check_visible(name)?;
     if name.is_empty() || name.contains([' ', '\t']) {
         return Err("invalid variable name: expected NAME=VALUE, without spaces in the name".into());
     }
-    check_visible(name)
+    Ok(())
 }
 
 /// Refuses a variable's name that looks like another one, wherever it is written.
 pub fn check_visible(name: &str) -> Result<(), String> {
     static INVISIBLE: LazyLock<Regex> = LazyLock::new(|| {
-        Regex::new(r"[\p{Default_Ignorable_Code_Point}\p{Control}\s&&[^ ]]").expect("it is valid")
+        Regex::new(r"[\p{Default_Ignorable_Code_Point}\p{Control}\s&&[^ \t]]").expect("it is valid")
     });
     // Compiling the expression would take most of the time of a short command.
     if name.bytes().all(|byte| byte.is_ascii_graphic()) {
