@@ -219,10 +219,11 @@ fn renewed_container_keeps_its_files() {
 /// A frozen child: opencontainers/runc#2105.
 #[test]
 fn container_with_its_own_cgroups_is_entered_stopped_and_removed() {
-    const NEST: &str = r#"sleep 1000 >/dev/null 2>&1 &
+    // The substitution ends when the process has closed the output. Frozen, it would keep that open.
+    const NEST: &str = r#"cold=$(sleep 1000 2>/dev/null >&2 & echo $!)
         for procs in $(ls /sys/fs/cgroup/cgroup.procs || ls /sys/fs/cgroup/[fp]*/cgroup.procs); do
             cd ${procs%/*}; mkdir -p init a/cold
-            echo 1 >init/cgroup.procs; echo $! >a/cold/cgroup.procs
+            echo 1 >init/cgroup.procs; echo $cold >a/cold/cgroup.procs
             echo FROZEN >a/cold/freezer.state || echo 1 >a/cold/cgroup.freeze
             long=$(printf '%0200d/' $(seq 12)); mkdir -p $long; cd $long; mkdir -p $long && echo made
         done"#;
