@@ -2,7 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 use weft_identity::{NotOpened, seal};
-use weft_model::{NodeId, State, object::SecretKey, schema};
+use weft_model::{
+    NodeId, State,
+    object::{Cluster, SecretKey},
+    schema,
+};
 
 use crate::store::codec::{self, Kind};
 
@@ -43,7 +47,7 @@ pub enum BackupError {
         schema::VERSION
     )]
     Newer { version: String },
-    #[error("the backup is encrypted: its unlock key is needed")]
+    #[error("the backup is encrypted: its key is needed")]
     Locked,
     #[error("the unlock key does not decrypt the backup: {0}")]
     Key(NotOpened),
@@ -55,28 +59,24 @@ impl From<codec::CodecError> for BackupError {
     }
 }
 
+/// Returns the key of a cluster's backups: its unlock key, or else one that stays the same until the
+/// root certificate is rotated, so that the owner saves it once.
+pub fn key(cluster: &Cluster) -> SecretKey {
+    let own = || seal::keyed_digest(cluster.root_key.as_bytes(), seal::BACKUP.as_bytes());
+    cluster.spec.autolock.unwrap_or_else(|| SecretKey(own()))
+}
+
 impl Backup {
     pub fn new(node: NodeId, state: State) -> Self {
         Self { version: schema::VERSION.to_owned(), node, state }
     }
 
-    /// Returns the key that protects secrets in a cluster without an unlock key. It stays the same
-    /// until the root certificate is rotated, so that operators store it once.
-    pub fn own_key(&self) -> Option<SecretKey> {
-        let cluster = self.state.cluster()?;
-        let key =
-            || SecretKey(seal::keyed_digest(cluster.root_key.as_bytes(), seal::BACKUP.as_bytes()));
-        (cluster.spec.autolock.is_none() && self.state.has_secrets()).then(key)
-    }
-
-    /// Encodes the file, encrypted with the cluster's unlock key or with [`Self::own_key`].
+    /// Encodes the file, encrypted with [`key`].
     pub fn to_bytes(&self) -> Result<Vec<u8>, BackupError> {
+        let no_cluster = || BackupError::Unreadable("the state has no cluster".to_owned());
+        let key = key(self.state.cluster().ok_or_else(no_cluster)?);
         let bytes = codec::seal(BACKUP, &codec::encode(BACKUP.what, self)?);
-        let key = self.state.cluster().and_then(|cluster| cluster.spec.autolock);
-        Ok(match key.or_else(|| self.own_key()) {
-            Some(key) => seal::seal(&key, seal::BACKUP, &bytes),
-            None => bytes,
-        })
+        Ok(seal::seal(&key, seal::BACKUP, &bytes))
     }
 
     /// Reads the file. An encrypted backup needs the unlock key that the cluster had at the time.

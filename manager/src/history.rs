@@ -11,8 +11,8 @@ use std::{
 use tokio::sync::watch;
 use weft_model::State;
 
+use crate::admit::Store;
 use crate::audit::AuditLog;
-use crate::store::Store;
 
 /// Most steps in memory, and fewest that a watch may be behind.
 const STEPS_MAX: usize = 1_024;
@@ -90,7 +90,7 @@ impl History {
     /// Computes the first step after `revision` from the log. The state of that revision saves work, if it is `known`.
     pub(crate) async fn replay(
         &self,
-        store: &Store<State>,
+        store: &Store,
         revision: u64,
         known: Option<Arc<State>>,
     ) -> Option<Step> {
@@ -120,12 +120,7 @@ impl History {
     }
 
     /// Records the states of the store until it stops.
-    pub(crate) async fn record(
-        &self,
-        store: &Store<State>,
-        audit: Option<&AuditLog>,
-        kept: Duration,
-    ) {
+    pub(crate) async fn record(&self, store: &Store, audit: Option<&AuditLog>, kept: Duration) {
         let mut changes = store.watch();
         let mut expiry = tokio::time::interval(kept);
         expiry.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);

@@ -21,9 +21,8 @@ use std::{sync::Arc, time::Duration};
 use futures::FutureExt as _;
 use tokio::task::JoinSet;
 use tracing::{info, warn};
-use weft_model::Proposal;
 
-use crate::{shared::Core, store::Leadership};
+use crate::{admit::Admitted, shared::Core, store::Leadership};
 
 /// Delay after an error, so that a failing store is not retried in a busy loop.
 const RETRY: Duration = Duration::from_millis(100);
@@ -94,9 +93,7 @@ async fn lead(core: &Arc<Core>, term: u64) {
 /// an empty entry behind it is applied, its outcome is known.
 async fn flush_proposals(core: &Core) {
     loop {
-        let proposal =
-            Proposal { request: None, now: core.clock.now(), commands: Vec::new(), note: None };
-        match core.store.propose(proposal).await {
+        match core.store.propose(Admitted::nothing(core.clock.now())).await {
             Ok(_) => return,
             Err(error) => warn!(%error, "failed to flush earlier proposals"),
         }

@@ -4,10 +4,11 @@
 //! **Architecture invariant:** the manager never touches the kernel and does not depend on the
 //! worker crate. They communicate over the network; the daemon assembles both.
 //!
-//! From the lowest layer to the highest: [`store`], [`ca`], [`dispatcher`] (sessions), `shared`
+//! From the lowest layer to the highest: [`store`], [`admit`], [`ca`], [`dispatcher`] (sessions), `shared`
 //! (decisions), `leader` (the loops that run the controllers), [`manager`], [`gate`], [`api`].
 #![forbid(unsafe_code)]
 
+pub mod admit;
 pub mod alerts;
 pub mod api;
 pub mod audit;

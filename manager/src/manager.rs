@@ -24,10 +24,11 @@ use weft_model::{
 use weft_proto::vital;
 
 use crate::{
+    admit::{self, Consent, Origin, Permission},
     config::ManagerConfig,
     dispatcher::{FromWorker, SessionEnd, ToWorker},
     leader, recovery,
-    shared::{Actor, Channels, Core, RaftTransport},
+    shared::{Actor, Channels, Core, OnBehalf, RaftTransport},
     store::{
         Backend, FatalError, Incarnation, Leadership, MemberError, OpenError, ProposeError,
         RecoverError, Refusal, Store, StoreConfig, Transport, next_group,
@@ -65,6 +66,8 @@ pub struct Manager {
     tasks: Arc<Mutex<JoinSet<()>>>,
     /// Reads and writes through this handle stay within the grant of this person.
     actor: Option<Arc<Actor>>,
+    /// What the changes through this handle may do.
+    consent: Consent,
 }
 
 impl Manager {
@@ -104,8 +107,10 @@ impl Manager {
     }
 
     async fn write(&self, commands: Vec<Command>) -> Result<(), StartError> {
-        let proposal = Proposal { request: None, now: self.core.clock.now(), commands, note: None };
-        self.core.store.propose(proposal).await?.1.into_result()?;
+        let (state, now) = (self.core.store.view(), self.core.clock.now());
+        let admitted = admit::admit_each(&state, commands, now, &Consent::AUTOMATIC);
+        let admitted = admitted.map_err(|refusal| refusal.rejected)?;
+        self.core.store.propose(admitted).await?.1.into_result()?;
         Ok(())
     }
 
@@ -222,7 +227,8 @@ impl Manager {
                 .record(&shared.store, shared.audit.as_deref(), shared.timings.history)
                 .await
         }));
-        Ok(Self { core, actor: None, tasks: Arc::new(Mutex::new(tasks)) })
+        let (tasks, consent) = (Arc::new(Mutex::new(tasks)), Consent::default());
+        Ok(Self { core, actor: None, tasks, consent })
     }
 
     /// Returns the state as last applied here; it may be behind the leader's.
@@ -231,7 +237,33 @@ impl Manager {
     }
 
     pub(crate) fn acting_for(&self, actor: Option<Arc<Actor>>) -> Self {
-        Self { actor, ..self.clone() }
+        let asked = actor.iter().flat_map(|actor| actor.permissions.iter().copied());
+        Self { actor: actor.clone(), ..self.allowing(asked) }
+    }
+
+    /// Returns a handle whose changes may also do what the call plainly asks for.
+    pub(crate) fn allowing(&self, permissions: impl IntoIterator<Item = Permission>) -> Self {
+        let mut manager = self.clone();
+        manager.consent.permissions.extend(permissions);
+        manager
+    }
+
+    pub(crate) fn with_specs_from(mut self, origin: Origin) -> Self {
+        self.consent.origin = origin;
+        self
+    }
+
+    pub(crate) fn consent(&self) -> &Consent {
+        &self.consent
+    }
+
+    /// Returns whether the request with this name has been carried out, as far as this manager knows.
+    pub(crate) fn has_answered(&self, name: Option<&Named>) -> bool {
+        name.is_some_and(|name| self.core.store.view().recorded(&name.id).is_some())
+    }
+
+    fn behalf(&self) -> OnBehalf<'_> {
+        OnBehalf { actor: self.actor.as_deref(), consent: &self.consent }
     }
 
     /// Adds warnings about access to the answer of this call, after its decision.
@@ -283,7 +315,7 @@ impl Manager {
     }
 
     /// Returns the replicated store, for status output.
-    pub fn store(&self) -> &Store<State> {
+    pub fn store(&self) -> &admit::Store {
         &self.core.store
     }
 
@@ -341,7 +373,7 @@ impl Manager {
         name: Option<Named>,
         mut choose: impl FnMut(&State, &mut dyn IdSource) -> Result<Command, Status> + Send,
     ) -> Result<(String, Arc<State>), Status> {
-        let (id, state) = self.core.decide(self.actor.as_deref(), name, &mut choose).await?;
+        let (id, state) = self.core.decide(self.behalf(), name, &mut choose).await?;
         Ok((id, self.seen(state)))
     }
 
@@ -350,7 +382,7 @@ impl Manager {
         name: Option<Named>,
         choose: impl FnMut(&State, &mut dyn IdSource) -> Result<(Vec<Command>, T), Status> + Send,
     ) -> Result<Option<T>, Status> {
-        self.core.decide_all(self.actor.as_deref(), name, choose).await
+        self.core.decide_all(self.behalf(), name, choose).await
     }
 
     pub(crate) async fn decide_each(
@@ -358,7 +390,7 @@ impl Manager {
         name: Option<Named>,
         choose: impl FnOnce(&State) -> Vec<Command>,
     ) -> Result<(weft_model::Outcome, Arc<State>), Status> {
-        self.core.decide_each(self.actor.as_deref(), name, choose).await
+        self.core.decide_each(self.behalf(), name, choose).await
     }
 
     /// Runs the session of `node`, whose identity the caller has authenticated, until it ends or

@@ -12,7 +12,7 @@ use weft_model::{
 };
 use weft_proto::convert::{
     seen,
-    status::{hinted, refused},
+    status::{hinted, refused, with_hint},
 };
 
 const CANDIDATES_SHOWN: usize = 5;
@@ -51,7 +51,9 @@ pub(crate) fn network(state: &State, text: &str) -> Result<Arc<Network>, Status>
 /// Finds a service by name, ID or unique ID prefix.
 pub(crate) fn service(state: &State, text: &str) -> Result<Arc<Service>, Status> {
     let by_id = text.parse().ok().and_then(|id| state.service(id));
-    if let Some(found) = by_id.or_else(|| state.service_named(text)) {
+    if let Some(found) =
+        by_id.or_else(|| state.service_named(text).filter(|it| it.spec.name == text))
+    {
         return Ok(Arc::clone(found));
     }
     let all = state.services().map(|it| Candidate::new(it.id, &it.spec.name, it));
@@ -67,9 +69,8 @@ pub(crate) fn device(state: &State, text: &str) -> Result<Arc<ExternalAttachment
 /// Finds a secret or config by name, ID or unique ID prefix.
 pub(crate) fn secret(state: &State, kind: SecretKind, text: &str) -> Result<Arc<Secret>, Status> {
     // A missing secret named "db" must not resolve to another one whose ID happens to start so.
-    let is_candidate = |secret: &&Arc<Secret>| {
-        text.len() >= SECRET_PREFIX_MIN || secret.spec.name.eq_ignore_ascii_case(text)
-    };
+    let is_candidate =
+        |secret: &&Arc<Secret>| text.len() >= SECRET_PREFIX_MIN || secret.spec.name == text;
     let all =
         state.secrets(kind).filter(is_candidate).map(|it| Candidate::new(it.id, &it.spec.name, it));
     find(kind.word(), text, all.collect())
@@ -102,7 +103,7 @@ pub(crate) fn task(state: &State, text: &str) -> Result<Arc<Task>, Status> {
         let started = task.status.state >= TaskState::Starting && task.node.is_some();
         (seen::serves(state, task), started, task.is_live(), task.meta.created)
     };
-    let named = state.tasks().filter(|task| task.name().eq_ignore_ascii_case(text));
+    let named = state.tasks().filter(|task| task.name() == text);
     if let Some(found) = named.max_by_key(rank) {
         return Ok(Arc::clone(found));
     }
@@ -126,22 +127,24 @@ fn find<T>(kind: &str, text: &str, all: Vec<Candidate<'_, T>>) -> Result<Arc<T>,
     if let Some(found) = by_id {
         return Ok(Arc::clone(found.object));
     }
-    let named = |candidate: &&Candidate<'_, T>| {
-        candidate.names.iter().any(|name| name.eq_ignore_ascii_case(text))
-    };
+    let named = |candidate: &&Candidate<'_, T>| candidate.names.iter().any(|name| name == text);
     let by_name: Vec<_> = all.iter().filter(named).collect();
     let live: Vec<_> = by_name.iter().copied().filter(|candidate| candidate.live).collect();
     if let Some(found) = only(kind, text, if live.is_empty() { by_name } else { live })? {
         return Ok(found);
     }
     // The empty string is a prefix of every ID but must not match.
-    let lower = text.to_ascii_lowercase();
-    let begins =
-        |candidate: &&Candidate<'_, T>| !lower.is_empty() && candidate.id.starts_with(&lower);
+    let begins = |candidate: &&Candidate<'_, T>| !text.is_empty() && candidate.id.starts_with(text);
     let by_prefix: Vec<_> = all.iter().filter(begins).collect();
     only(kind, text, by_prefix)?.ok_or_else(|| {
         let (kind, name) = (kind.to_owned(), shown(text));
-        refused(&Rejected::NotFound { kind, name })
+        let is_meant = |name: &&String| {
+            name.eq_ignore_ascii_case(text)
+                || name.strip_suffix(text).is_some_and(|it| it.ends_with('_'))
+        };
+        let meant = all.iter().flat_map(|candidate| &candidate.names).find(is_meant);
+        let hint = meant.map(|name| format!("did you mean {name}?")).unwrap_or_default();
+        with_hint(refused(&Rejected::NotFound { kind, name }), &hint)
     })
 }
 

@@ -26,23 +26,24 @@ use std::sync::{Arc, Mutex};
 use tokio_util::sync::CancellationToken;
 use weft_identity::LiveIdentity;
 use weft_manager_controller::ids::{IdSource, SeededIds};
-use weft_model::{ClusterId, NodeId, State};
+use weft_model::{ClusterId, NodeId};
 use weft_proto::allocator::Allocator;
 
 use crate::{
+    admit::Store,
     ca::Throttle,
     clock::Clock,
     config::{ManagerConfig, ManagerTimings},
     dispatcher::Sessions,
     fault_board::FaultBoard,
     history::History,
-    store::Store,
 };
 
 pub(crate) use actor::Actor;
 pub(crate) use callbacks::Line;
 pub(crate) use channels::{Channels, Reserved, Stream};
 use claims::InFlight;
+pub(crate) use decide::OnBehalf;
 pub(crate) use named::{named, parse_request_id};
 pub(crate) use plugins::Granted;
 pub(crate) use raft_line::STREAM_LIFETIME;
@@ -50,7 +51,7 @@ pub(crate) use status::{no_leader, read_failed, write_failed};
 pub(crate) use transport::RaftTransport;
 
 pub(crate) struct Core {
-    pub(crate) store: Store<State>,
+    pub(crate) store: Store,
     pub(crate) node: NodeId,
     pub(crate) number: u64,
     pub(crate) cluster: ClusterId,
@@ -77,7 +78,7 @@ pub(crate) struct Core {
 }
 
 impl Core {
-    pub(crate) fn new(config: ManagerConfig, store: Store<State>, channels: Channels) -> Self {
+    pub(crate) fn new(config: ManagerConfig, store: Store, channels: Channels) -> Self {
         Self {
             history: History::new(store.view()),
             audit: config.audit,

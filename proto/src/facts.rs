@@ -5,3 +5,4 @@ pub mod node;
 pub mod service;
 pub mod task;
 pub mod time;
+pub mod volumes;

@@ -23,12 +23,14 @@ pub struct Opening {
     pub stack: String,
     pub guard: Guard,
     pub text: String,
+    /// Whether the new restriction names what it lets in. Otherwise the old one is only left out.
+    pub is_stated: bool,
 }
 
 impl Opening {
     fn new(guard: Guard, spec: &ServiceSpec, text: String) -> Self {
         let stack = stack::name(&spec.labels).unwrap_or_default().to_owned();
-        Self { service: spec.name.clone(), stack, guard, text }
+        Self { service: spec.name.clone(), stack, guard, text, is_stated: false }
     }
 
     pub fn notice(&self) -> String {
@@ -38,7 +40,6 @@ impl Opening {
 
 pub fn openings(before: &State, after: &State) -> Vec<Opening> {
     let mut all = rules::of_services(before, after);
-    all.extend(rules::of_networks(before, after));
     all.extend(routes::openings(before, after));
     all.sort();
     all.dedup();
@@ -48,7 +49,6 @@ pub fn openings(before: &State, after: &State) -> Vec<Opening> {
 /// Returns warnings about restrictions that, from this change on, do less than they seem to.
 pub fn doubts(before: &State, after: &State) -> Vec<String> {
     let mut all = routes::doubtful_logins(before, after);
-    all.extend(rules::idle_policies(before, after));
     for pair in before.changed_services(after) {
         let [old, new] = [(before, pair.old), (after, pair.new)].map(|(state, service)| {
             service.map(|service| routes::bypasses(state, &service.spec)).unwrap_or_default()
@@ -61,12 +61,8 @@ pub fn doubts(before: &State, after: &State) -> Vec<String> {
 /// Returns the present spec of the service with this name, or else the last that its stack has released.
 pub fn latest_spec<'a>(state: &'a State, of: &ServiceSpec) -> Option<&'a ServiceSpec> {
     let released = || {
-        state
-            .stack_releases(stack::name(&of.labels)?)
-            .iter()
-            .rev()
-            .flat_map(|release| &release.services)
-            .find(|spec| spec.name == of.name)
+        let history = state.stack_history(stack::name(&of.labels)?);
+        history.into_iter().rev().find_map(|release| release.service(&of.name))
     };
     state.service_named(&of.name).map(|service| &service.spec).or_else(released).map(|spec| &**spec)
 }
@@ -90,12 +86,13 @@ fn predecessors<'a>(
             _ => None,
         })
     };
-    let released =
-        before.stack_releases(stack).last().into_iter().flat_map(|release| &release.services);
+    let last = before.stack_releases(stack).iter().rfind(|release| !release.services.is_empty());
+    let released = last.into_iter().flat_map(|release| &release.services);
     let with_data =
         released.filter(|old| volumes(old).any(|name| volumes(new).any(|own| own == name)));
     let others = before.stack_services(stack).map(|service| &service.spec).chain(with_data);
-    all.extend(others.filter(|old| after.service_named(&old.name).is_none()).map(|old| &**old));
+    let is_gone = |name: &str| after.service_named(name).is_none() || after.is_leaving(name);
+    all.extend(others.filter(|old| is_gone(&old.name)).map(|old| &**old));
     all
 }
 

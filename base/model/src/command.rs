@@ -354,6 +354,11 @@ pub enum Command {
     ForgetReleases {
         stack: String,
     },
+    /// Begins or advances the move of a route. It ends when one of the services loses the route.
+    MoveRoute {
+        route: String,
+        moving: crate::object::RouteMove,
+    },
     /// Begins a run of a job.
     RunJob {
         id: ServiceId,
@@ -664,6 +669,8 @@ pub enum Command {
     RemoveDevice {
         id: AttachmentId,
     },
+    /// Records that an administrator has been shown the key of backups.
+    SaveBackupKey,
     /// Deletes an additional join token.
     RevokeToken {
         token: ExtraToken,
@@ -737,6 +744,24 @@ impl Command {
                 | Self::Withdrawn { .. }
                 | Self::Report { .. }
                 | Self::Forget { .. }
+        )
+    }
+
+    /// Returns whether the command can change what users have declared of services, secrets and
+    /// their protection. The other commands cannot make a guard refuse a change, nor make a release.
+    pub fn is_judged(&self) -> bool {
+        matches!(
+            self,
+            Self::CreateService { .. }
+                | Self::UpdateService { .. }
+                | Self::RemoveService { .. }
+                | Self::MoveRoute { .. }
+                | Self::UpdateSecret { .. }
+                | Self::RemoveSecret { .. }
+                | Self::RemoveNetwork { .. }
+                | Self::CreatePolicy { .. }
+                | Self::RemovePolicy { .. }
+                | Self::UpdateCluster { .. }
         )
     }
 

@@ -20,6 +20,7 @@ pub fn cluster() -> Cluster {
         former_roots: Vec::new(),
         founded: crate::schema::LEVEL,
         former_backups: Default::default(),
+        backup_key_is_saved: false,
     }
 }
 

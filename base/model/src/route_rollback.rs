@@ -9,10 +9,6 @@ use crate::{
     stack,
 };
 
-fn find<'a>(spec: &'a ServiceSpec, wanted: &Route) -> Option<&'a Route> {
-    spec.routes.iter().find(|route| route.host == wanted.host && route.path == wanted.path)
-}
-
 impl State {
     /// Takes from an earlier spec the routes that have moved to a service that `stays` as it is, so that they
     /// do not prevent a rollback. Returns a notice for each.
@@ -35,7 +31,7 @@ impl State {
     /// requests would go to the route above them, which may be of another service.
     pub fn keep_guarded_routes(&self, service: &Service, earlier: &mut ServiceSpec) {
         for route in service.spec.routes.iter().filter(|route| route.is_guarded()) {
-            if find(earlier, route).is_none()
+            if earlier.route_like(route).is_none()
                 && self.former_owner(service, route).is_none()
                 && crate::access::has_route_above(self, service, route)
             {
@@ -76,10 +72,9 @@ impl State {
         // That service may have been rolled back too, and then has another previous spec.
         let released = match releases {
             [.., before, last]
-                if last
-                    .services
-                    .iter()
-                    .any(|spec| spec.name == service.spec.name && find(spec, route).is_some()) =>
+                if last.services.iter().any(|spec| {
+                    spec.name == service.spec.name && spec.route_like(route).is_some()
+                }) =>
             {
                 &before.services[..]
             }
@@ -88,7 +83,8 @@ impl State {
         let previous = self.services().filter_map(|other| other.previous.as_ref());
         let mut specs = previous.chain(released).filter(|spec| spec.name != service.spec.name);
         specs.find_map(|spec| {
-            let former = find(spec, route).filter(|former| former.redirect == route.redirect)?;
+            let former =
+                spec.route_like(route).filter(|former| former.redirect == route.redirect)?;
             self.service_named(&spec.name).map(|_| (spec.name.as_str(), former.port))
         })
     }

@@ -21,6 +21,8 @@ pub const ARCHIVE_ROOT: &str = "content";
 /// Label of a config whose content of this number was stored for a one-off command, or by another
 /// deployment that leaves the services as they are.
 pub const UNDEPLOYED_LABEL: &str = "weft.undeployed";
+/// Label of a stack's secret whose content is from a command, and not from a deployment.
+pub const BY_HAND_LABEL: &str = "weft.changed-by-hand";
 /// Maximum length of a name, as in Docker.
 const NAME_MAX: usize = 64;
 

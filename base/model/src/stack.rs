@@ -1,6 +1,8 @@
-//! The labels that make up a stack.
+//! The labels and names that make up a stack.
 
 use std::collections::BTreeMap;
+
+use sha2::{Digest as _, Sha256};
 
 /// Name of an object's stack, as in Docker.
 pub const NAMESPACE: &str = "com.docker.stack.namespace";
@@ -69,4 +71,17 @@ pub fn dependencies(labels: &BTreeMap<String, String>) -> impl Iterator<Item = (
 /// Returns the template that stands for a text, for the variables of a service.
 pub fn literal(text: &str) -> String {
     text.replace("{{", r#"{{"{{"}}"#)
+}
+
+/// End of the name of a volume that each replica has for itself.
+pub const SLOT: &str = ".{{.Task.Slot}}";
+/// Length at which a derived name is cut, before its hash.
+pub const STEM_MAX: usize = 55;
+
+/// Returns the name of the object for a path. Volumes are found by it, so it must never change.
+pub fn derived_name(owner: &str, path: &str) -> String {
+    let words = path.split(|c: char| !c.is_ascii_alphanumeric()).filter(|it| !it.is_empty());
+    let stem = format!("{owner}_{}", Vec::from_iter(words).join("-"));
+    let hash = Sha256::digest(format!("{owner} {path}"));
+    format!("{stem:.STEM_MAX$}-{:02x}{:02x}{:02x}", hash[0], hash[1], hash[2])
 }

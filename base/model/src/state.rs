@@ -42,11 +42,13 @@ mod requests;
 mod root;
 mod rotation;
 mod route;
+mod route_move;
 mod rules;
 mod runs;
 mod secret;
 mod service;
 mod slot_address;
+mod stack_history;
 mod stack_release;
 mod task;
 mod team;
@@ -76,7 +78,7 @@ use crate::{
     object::Meta,
     object::{
         Attachment, ClientCertificate, Cluster, Container, ExternalAttachment, HostBinding,
-        Network, Node, Release, RemovedNode, Service, StackRelease, Task, VolumeBinding,
+        Network, Node, Release, RemovedNode, RouteMove, Service, StackRelease, Task, VolumeBinding,
         VolumeMove,
     },
     point_to_point::PointToPointLink,
@@ -139,6 +141,12 @@ pub struct State {
     removed_version: u64,
     #[serde(default, skip_serializing_if = "is_default")]
     stack_releases: Map<String, Vec<StackRelease>>,
+    /// The releases that other changes than deployments have made. Both lists share their numbers.
+    #[serde(default, skip_serializing_if = "is_default")]
+    stack_changes: Map<String, Vec<StackRelease>>,
+    /// By the name of the route.
+    #[serde(default, skip_serializing_if = "is_default")]
+    route_moves: Map<String, RouteMove>,
     #[serde(default, rename = "foreigners")]
     externals: Map<AttachmentId, ExternalAttachment>,
     #[serde(default)]
@@ -175,6 +183,17 @@ impl State {
     /// Applies `proposal`, the log entry at `index`. Each command is applied completely or, if it
     /// is rejected, not at all. A retry of an identified write gets the first result.
     pub fn apply(&mut self, index: u64, proposal: &Proposal) -> Outcome {
+        let before = proposal.commands.iter().any(Command::is_judged).then(|| self.clone());
+        let outcome = self.apply_part(index, proposal);
+        if let Some(before) = before {
+            self.record_changes(&before, &proposal.commands);
+        }
+        outcome
+    }
+
+    /// Like [`Self::apply`], for some of the commands that will make an entry. It records no release
+    /// by itself.
+    pub fn apply_part(&mut self, index: u64, proposal: &Proposal) -> Outcome {
         self.revision = index;
         self.note.0 = None;
         self.now = self.now.max(proposal.now);
@@ -196,11 +215,12 @@ impl State {
         outcome
     }
 
-    /// Returns the result of applying a proposal with one command, and the resulting state.
+    /// Returns the state after a proposal all of whose commands are valid, without the releases that
+    /// its entry would record, and the result of the last command.
     pub fn attempt(&self, proposal: &Proposal) -> Result<(State, Applied), Rejected> {
         proposal.commands.iter().try_for_each(Command::check)?;
         let mut next = self.clone();
-        let applied = next.apply(self.revision + 1, proposal).into_result()?;
+        let applied = next.apply_part(self.revision + 1, proposal).into_result()?;
         Ok((next, applied))
     }
 
@@ -232,6 +252,7 @@ impl State {
             Command::UpdateCluster { expect, spec } => self.update_cluster(*expect, spec),
             Command::RotateToken { role, secret } => self.rotate_token(*role, *secret),
             Command::MintToken { token } => self.mint_token(token),
+            Command::SaveBackupKey => self.change_cluster(|it| it.backup_key_is_saved = true),
             Command::RevokeToken { token } => self.revoke_token(&token.secret),
             Command::AddNode { node, secret } => self.add_node(node, *secret),
             Command::UpdateNode { id, expect, spec } => {
@@ -284,6 +305,7 @@ impl State {
                 Ok(self.record_release(stack, *after_failure, *restores))
             }
             Command::ForgetReleases { stack } => Ok(self.forget_releases(stack)),
+            Command::MoveRoute { route, moving } => Ok(self.move_route(route, moving)),
             Command::RunJob { id, due } => self.run_job(*id, *due),
             Command::SkipJob { id, due, reason } => self.skip_job(*id, *due, *reason),
             Command::EndJob { id, spec_version, result } => {

@@ -42,10 +42,18 @@ pub const GATEWAY: Rights =
     Rights { user: 65530, capabilities: &[CAP_NET_BIND_SERVICE], opens_tun: false };
 
 impl Rights {
+    /// Like [`Self::confine`], but goes on in a user namespace, which may lack the user, and whose
+    /// root is not the host's. Returns a warning in that case.
+    pub fn confine_on_host(&self, run_dir: &Path) -> io::Result<Option<String>> {
+        let map = fs::read_to_string("/proc/self/uid_map").unwrap_or_default();
+        let is_host_root = map.split_whitespace().nth(1).is_none_or(|outside| outside == "0");
+        match self.confine(run_dir).map_err(|error| format!("failed to give up root: {error}")) {
+            Err(text) if is_host_root => Err(io::Error::other(text)),
+            confined => Ok(confined.err()),
+        }
+    }
+
     /// Gives up everything else. Threads that exist already keep no capabilities.
-    ///
-    /// # Errors
-    /// In a user namespace that lacks the user. The process can then go on as root.
     pub fn confine(&self, run_dir: &Path) -> io::Result<()> {
         prctl::set_no_new_privs()?;
         if unistd::geteuid().is_root() {

@@ -106,9 +106,12 @@ impl Checker<'_> {
                 shape => shape,
             });
             match shape {
+                // Passing over a misspelt restriction would open the service.
                 None if key.starts_with("x-") && resembles_own(&key, keys) => {
-                    let hint = "Weft has no such key at this place".to_owned();
-                    self.warnings.push(node.ignored(meant(&key, keys).unwrap_or(hint)));
+                    let hint = "Weft has no such key at this place; remove or rename it".to_owned();
+                    return Err(node
+                        .diagnostic("unknown key")
+                        .hint(meant(&key, keys).unwrap_or(hint)));
                 }
                 None if key.starts_with("x-") => {}
                 None => return Err(unknown(&key, &node, keys)),

@@ -220,6 +220,9 @@ fn short_mount(node: &Node, checker: &mut Checker<'_>) -> Result<Node> {
             "private" | "rprivate" | "shared" | "rshared" | "slave" | "rslave" => {
                 mount.insert("bind", long(&[("propagation", option)]));
             }
+            "rw" if checker.is_compose && kind == "bind" => {
+                mount.insert("read_only", node.with_text("false"));
+            }
             "" | "rw" => {}
             "cached" | "delegated" | "consistent" | "z" if checker.is_compose => {}
             _ => {

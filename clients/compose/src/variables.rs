@@ -55,8 +55,9 @@ impl Interpolator<'_> {
                     result.extend(["$", name]);
                 } else if is_unset && self.may_be_password(node, before, name) {
                     let message = "the text after a `$` names a variable that is not set";
-                    self.budget.charge_for(node, size_of::<Diagnostic>() + node.path.len())?;
-                    self.warnings.push(node.diagnostic(format!("{message}; {LITERAL_HINT}")));
+                    let hint =
+                        format!("{LITERAL_HINT}, and ${{NAME}} for a variable that may be unset");
+                    return Err(node.diagnostic(message).hint(hint));
                 } else {
                     result += &self.value(node, name, depth)?;
                 }

@@ -140,4 +140,7 @@ pub struct Connection {
     pub access: Access,
     pub execs: Arc<Execs>,
     pub(crate) permit: OwnedSemaphorePermit,
+    /// The names of the services that the client has sent, by their stacks. `docker stack deploy` sends
+    /// those of one file on one connection.
+    pub(crate) deployed: Mutex<std::collections::BTreeMap<String, Vec<String>>>,
 }

@@ -59,7 +59,8 @@ pub async fn serve(listener: UnixListener, api: PathBuf, access: Access) {
             clients.push(Arc::clone(&client));
             client
         });
-        let connection = Connection { client, access, execs: Arc::clone(&execs), permit };
+        let (execs, deployed) = (Arc::clone(&execs), Default::default());
+        let connection = Connection { client, access, execs, permit, deployed };
         connections.spawn(serve_connection(socket, Arc::new(connection)));
     }
 }

@@ -100,7 +100,7 @@ fn resolve(
 /// Returns whether `name` is the exact name or ID of the network.
 fn is_exact_match(network: &v1::Network, name: &str) -> bool {
     let own = network.spec.as_ref().map_or("", |spec| &spec.name);
-    own.eq_ignore_ascii_case(name) || network.id.eq_ignore_ascii_case(name)
+    own == name || network.id.eq_ignore_ascii_case(name)
 }
 
 /// Returns whether the network can be identified without a manager: by its exact name, or by an ID

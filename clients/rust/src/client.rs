@@ -17,6 +17,8 @@ use tonic::{
 use weft_proto::{
     convert::{
         access,
+        details::reason_of,
+        reason::Reason,
         status::{is_no_quorum, is_outcome_unknown, place_of, relayed},
     },
     v1::{
@@ -75,6 +77,7 @@ pub struct Client {
     target: TargetNode,
     /// Shared by all clones; `None` unless somebody takes them.
     access_changes: Option<Arc<Mutex<Vec<AccessChange>>>>,
+    ask: Option<fn(&Status) -> bool>,
 }
 
 /// Calls a method with [`Client::retry`]: `retry!(client, nodes.get(request))`.
@@ -229,6 +232,7 @@ impl Client {
             connection: Arc::new(connection.clone()),
             typed: None,
             access_changes: None,
+            ask: None,
             options: Arc::new(options.clone()),
             target: TargetNode { node, ..TargetNode::default() },
         })
@@ -262,6 +266,33 @@ impl Client {
             std::mem::take(&mut *changes.lock().expect("lock is not poisoned"))
         };
         self.access_changes.as_deref().map(take).unwrap_or_default()
+    }
+
+    /// Returns a client whose calls ask for what these words of [`access`] stand for.
+    #[must_use]
+    pub fn allowing(&self, words: impl IntoIterator<Item = &'static str>) -> Self {
+        let mut allowed = self.target.allowed.lock().expect("lock is not poisoned").clone();
+        allowed.extend(words);
+        let target = TargetNode { allowed: Arc::new(Mutex::new(allowed)), ..self.target.clone() };
+        Self { target, ..self.clone() }
+    }
+
+    /// Lets [`Self::retry`] repeat a call that lacks such a word, if `ask` agrees to its refusal.
+    #[must_use]
+    pub fn asking(self, ask: fn(&Status) -> bool) -> Self {
+        Self { ask: Some(ask), ..self }
+    }
+
+    /// Returns whether a refused call has got the word that it lacked.
+    fn gets_consent(&self, refusal: &Status) -> bool {
+        let word = match reason_of(refusal) {
+            Some(Reason::OpensAccess) => access::OPEN_ACCESS,
+            Some(Reason::OverwritesSecret) => access::OVERWRITE_SECRETS,
+            _ => return false,
+        };
+        let allowed = || self.target.allowed.lock().expect("lock is not poisoned");
+        let is_lacking = !allowed().contains(word);
+        is_lacking && self.ask.is_some_and(|ask| ask(refusal)) && allowed().insert(word)
     }
 
     /// Returns the URI of the connected daemon.
@@ -307,6 +338,7 @@ impl Client {
             connection: Arc::new(Connection::new(host)),
             typed: None,
             access_changes: None,
+            ask: None,
             options: Arc::default(),
             target: TargetNode::default(),
         }
@@ -337,6 +369,7 @@ impl Client {
                     self.note_access_changes(answer.metadata());
                     return Ok(answer.into_inner());
                 }
+                Err(status) if self.gets_consent(&status) => continue,
                 Err(status) => retries.pause_after(status)?,
             };
             tokio::time::sleep(pause).await;

@@ -1,9 +1,14 @@
 //! The cluster and the node that each call is meant for.
 
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Mutex},
+};
+
 use tonic::{
     Code, GrpcMethod, Request, Status, metadata::AsciiMetadataValue, service::Interceptor,
 };
-use weft_proto::convert::status::hinted;
+use weft_proto::convert::{access::ALLOW, status::hinted};
 
 /// The services whose objects belong to one node.
 const OF_ONE_NODE: [&str; 11] = [
@@ -38,6 +43,9 @@ pub struct TargetNode {
     pub(crate) node: Option<AsciiMetadataValue>,
     pub(crate) cluster: Option<AsciiMetadataValue>,
     pub(crate) home: Home,
+    /// The words of what the calls ask for explicitly. Clones share them, so that an answer at the
+    /// terminal reaches the repeated call.
+    pub(crate) allowed: Arc<Mutex<BTreeSet<&'static str>>>,
 }
 
 impl Interceptor for TargetNode {
@@ -57,6 +65,9 @@ impl Interceptor for TargetNode {
         }
         if let Some(cluster) = &self.cluster {
             request.metadata_mut().insert("weft-cluster", cluster.clone());
+        }
+        for word in self.allowed.lock().expect("lock is not poisoned").iter() {
+            request.metadata_mut().append(ALLOW, AsciiMetadataValue::from_static(word));
         }
         Ok(request)
     }

@@ -46,7 +46,10 @@ impl Converter<'_> {
                 self.deployment.builds.insert(name.to_owned(), build);
             }
             (_, given) => {
-                self.ignore(node, "images are built only with --build");
+                // A project is built unless the command says otherwise.
+                if !self.project.is_compose {
+                    self.ignore(node, "images are built only with --build");
+                }
                 self.deployment.unbuilt.extend(given.is_none().then(|| name.to_owned()));
             }
         }

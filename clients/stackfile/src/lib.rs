@@ -66,8 +66,8 @@ pub struct Deployment {
     pub unreadable: BTreeMap<(v1::SecretKind, String), weft_compose::Diagnostic>,
     /// When images are looked up, by the names of the services that choose it themselves.
     pub policies: BTreeMap<String, ResolveImage>,
-    /// The paths that built images declare as volumes, by the name of the service.
-    pub declared: BTreeMap<String, Vec<String>>,
+    /// Whether the nodes get the user's logins unasked, as in Compose.
+    pub passes_logins: bool,
     /// The place in a file of each `KIND NAME`.
     origins: BTreeMap<String, String>,
     /// Counts the contents of files, and the settings that each mount copies from its volume.

@@ -7,7 +7,11 @@ use std::{
 
 use weft_model::{Command, Proposal, Service, ServiceId, State, Task, TaskId, Time};
 
-use crate::{Step, volumes::Obstacle};
+use crate::{
+    Step,
+    guards::{self, Consent},
+    volumes::Obstacle,
+};
 
 /// Maximum number of commands in one step, which keeps the log entry well below the maximum message
 /// size. The rest follows in the next step.
@@ -66,18 +70,38 @@ impl Draft {
         self.now
     }
 
-    /// Applies and records a command. Commands that the state rejects are dropped; the next run
-    /// decides again.
+    /// Applies and records a command. Commands that the state or a guard rejects are dropped; the next
+    /// run decides again.
     pub(crate) fn decide(&mut self, command: Command) {
+        if command.is_judged() {
+            self.decide_together(|draft| draft.try_decide(command));
+        } else {
+            self.try_decide(command);
+        }
+    }
+
+    /// Keeps the decisions of `steps` only if it succeeds, and they pass the guards as one change.
+    pub(crate) fn decide_together(&mut self, steps: impl FnOnce(&mut Self) -> Option<()>) -> bool {
+        let (before, decided) = (self.state.clone(), self.commands.len());
+        let passes = steps(self).is_some()
+            && guards::check(&before, &self.state, &Consent::AUTOMATIC).is_ok();
+        if !passes {
+            self.state = before;
+            self.commands.truncate(decided);
+        }
+        passes
+    }
+
+    /// One of the steps of [`Self::decide_together`].
+    pub(crate) fn try_decide(&mut self, command: Command) -> Option<()> {
         if self.is_full() {
-            return;
+            return None;
         }
-        let commands = vec![command.clone()];
+        let commands = vec![command];
         let proposal = Proposal { request: None, now: self.now, commands, note: None };
-        let outcome = self.state.apply(self.state.revision(), &proposal);
-        if outcome.into_result().is_ok() {
-            self.commands.push(command);
-        }
+        self.state.apply_part(self.state.revision(), &proposal).into_result().ok()?;
+        self.commands.extend(proposal.commands);
+        Some(())
     }
 
     /// Requests another run at `at`, unless something changes before.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use weft_model::{
-    Command, Desired, Service, State, Task, TaskId, object::Slot, spec::UpdateConfig,
+    Command, Desired, Service, State, Task, TaskId, Time, object::Slot, spec::UpdateConfig,
 };
 
 use crate::ids::IdSource;
@@ -57,6 +57,25 @@ pub(crate) fn create(
         held,
         like,
     });
+}
+
+/// Creates the successor of a task that has ended, unless its slot has one or is no longer wanted.
+pub fn start_again(
+    state: &State,
+    service: &Service,
+    ended: &Task,
+    now: Time,
+    ids: &mut dyn IdSource,
+) -> Vec<Command> {
+    let mut slot = state.tasks_of(service.id).filter(|task| task.slot == ended.slot);
+    if ended.desired == Desired::Remove || slot.any(|task| !task.status.state.is_final()) {
+        return Vec::new();
+    }
+    let (slot, start, predecessor) = (ended.slot, Start::first(now), Some(ended));
+    let mut draft = Draft::new(state, now);
+    let new = NewTask { slot, start, takes_over: false, held: false, predecessor };
+    create(&mut draft, service, new, ids);
+    draft.finish().commands
 }
 
 /// Returns whether the successor of a task gets that task's spec: a release that is on trial or has

@@ -7,7 +7,7 @@
 //!
 //! The API shares some of these functions: [`choose`] for new networks, [`forecast`] and
 //! [`rebalance`] for plans, [`runs`] for jobs, [`affinity`] for warnings, [`moves`] for drains,
-//! [`volumes`] for bindings, and [`templates`] and [`secrets`] for what a node is sent.
+//! [`volumes`] for bindings, [`guards`] for every change, [`rollback`] and [`route_moves`] for releases, and [`templates`] and [`secrets`] for what a node is sent.
 
 #![forbid(unsafe_code)]
 
@@ -20,12 +20,13 @@ mod constraints;
 pub mod crowding;
 pub mod default_network;
 mod draft;
-mod fill;
+pub mod fill;
 mod filter;
 mod first_batch;
 #[doc(hidden)]
 pub mod fixtures;
 pub mod forecast;
+pub mod guards;
 pub mod hold;
 mod host_paths;
 pub mod hosts;
@@ -41,10 +42,13 @@ mod orchestrator;
 pub mod plain;
 mod reaper;
 pub mod rebalance;
+pub mod release;
 mod replace;
 mod restart;
+pub mod rollback;
 mod rollout;
 mod root;
+pub mod route_moves;
 pub mod runs;
 mod scale;
 mod scheduler;
@@ -165,6 +169,7 @@ fn run_rounds(draft: &mut Draft, ids: &mut dyn IdSource) {
         bind::run(draft);
         moves::run(draft, ids);
         update::run(draft);
+        route_moves::run(draft);
         orchestrator::run(draft, ids);
         allocator::run(draft, ids);
         scheduler::run(draft);

@@ -44,7 +44,8 @@ pub(crate) fn run(draft: &mut Draft, ids: &mut dyn IdSource) {
             continue;
         }
         let has_served = slots.values().flatten().any(|task| task.ran_since.is_some());
-        let takes_over = has_served && draft.state().hands_over(&service);
+        let takes_over = (has_served && draft.state().hands_over(&service))
+            || crate::route_moves::is_heir(draft.state(), &service);
         for slot in wanted {
             let tasks = slots.remove(&slot).unwrap_or_default();
             fill(draft, &service, slot, &tasks, takes_over, ids);

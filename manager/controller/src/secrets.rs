@@ -1,7 +1,9 @@
 //! Contents of secrets and configs in the assignments. A node gets them only while a task that
 //! needs them is starting; after that, only the container has them.
 
-use std::{collections::BTreeSet, sync::Arc};
+mod raw_bytes;
+
+use std::{cell::RefCell, collections::BTreeSet, sync::Arc};
 
 use weft_model::{
     State, Task,
@@ -73,25 +75,33 @@ pub fn check_template(spec: &SecretSpec, data: &SecretData) -> Result<(), Invali
 }
 
 fn parse(kind: SecretKind, data: &SecretData) -> Result<Template, String> {
-    let text = str::from_utf8(data.bytes()).map_err(|_| "must be UTF-8 text")?;
-    Template::parse_with(text, FUNCTIONS).map_err(|error| match error {
-        // The reason quotes the text.
-        TemplateError::Parse { line, .. } if kind == SecretKind::Secret => {
-            format!("syntax error in line {line}")
-        }
-        error => error.to_string(),
-    })
+    Template::parse_with(&raw_bytes::to_text(data.bytes()), FUNCTIONS).map_err(
+        |error| match error {
+            // The reason quotes the text.
+            TemplateError::Parse { line, .. } if kind == SecretKind::Secret => {
+                format!("syntax error in line {line}")
+            }
+            error => error.to_string(),
+        },
+    )
 }
 
 fn expand(data: &SecretData, task: &Task, state: &State) -> Result<SecretData, String> {
+    let not_text = RefCell::new(Vec::new());
     let file = |kind: SecretKind, target: &str| {
         let mut uses = task.container.secrets.iter();
         let usage = uses.find(|usage| usage.kind == kind && usage.path() == kind.path(target))?;
-        Some(String::from_utf8_lossy(state.secret_content(usage).ok()?.1.bytes()).into_owned())
+        let bytes = state.secret_content(usage).ok()?.1.bytes();
+        let text = raw_bytes::to_text(bytes);
+        if text.as_bytes() != bytes {
+            not_text.borrow_mut().push(text.clone());
+        }
+        Some(text)
     };
     let variable = |name: &str| {
         let mut pairs = task.container.env.iter().filter_map(|pair| pair.split_once('='));
-        pairs.rfind(|(key, _)| *key == name).map_or("", |(_, value)| value).to_owned()
+        let value = pairs.rfind(|(key, _)| *key == name).map_or("", |(_, value)| value);
+        raw_bytes::to_text(value.as_bytes())
     };
     let lookup = |function: &str, name: &str| match function {
         "secret" => file(SecretKind::Secret, name),
@@ -99,7 +109,10 @@ fn expand(data: &SecretData, task: &Task, state: &State) -> Result<SecretData, S
         _ => Some(variable(name)),
     };
     match parse(SecretKind::Secret, data)?.render_with(&templates::values(task, state), &lookup) {
-        Ok(text) => Ok(text.into_bytes().into()),
+        Ok(text) if not_text.borrow().iter().all(|content| text.contains(content)) => {
+            Ok(raw_bytes::from_text(&text).into())
+        }
+        Ok(_) => Err("a content that is not UTF-8 can only be inserted unchanged".to_owned()),
         // The reason may quote a secret, and a task's error is shown to everybody.
         Err(TemplateError::Exec { at, .. }) if FUNCTIONS.contains(&at.as_str()) => {
             Err(format!("the template asks for a {at} target that the service does not have"))

@@ -1,4 +1,5 @@
-//! Holds back the first start of a service until the services that it depends on are ready.
+//! Holds back the first start of a service, and each run of a job, until the services that it depends
+//! on are ready.
 //!
 //! Later tasks wait only for the job of their update: the failure of one service must not stop the repair of others.
 
@@ -9,7 +10,7 @@ use weft_model::{
     stack::{self, Condition},
 };
 
-use crate::{hold, sidecar};
+use crate::{hold, release, sidecar};
 
 /// Returns the reason and a hint if the tasks with the spec of `task` have to wait.
 pub(crate) fn obstacle(state: &State, service: &Service, task: &Task) -> Option<(String, String)> {
@@ -24,6 +25,12 @@ pub(crate) fn obstacle(state: &State, service: &Service, task: &Task) -> Option<
     if sidecar::waits(state, task) {
         return waiting(&task.container.network_of, "start");
     }
+    let is_new_run = (service.spec.mode.is_job() || hold::is_awaited(state, service))
+        && task.spec_version == service.spec_version
+        && !release::has_begun(state, service);
+    if is_new_run && let Some(other) = changing_dependency(state, service) {
+        return waiting(&other.spec.name, "be updated");
+    }
     let (name, condition) =
         stack::dependencies(&service.spec.labels).find(|(name, condition)| {
             let other = state.service_named(name).filter(|other| other.spec.name == *name);
@@ -33,7 +40,9 @@ pub(crate) fn obstacle(state: &State, service: &Service, task: &Task) -> Option<
                     && !(hold::is_step(other) && hold::is_of_later_release(state, other, service))
             })
         })?;
-    if since_start(state, service).any(|task| task.node.is_some() || task.attempt > 0) {
+    let has_started =
+        since_start(state, service).any(|task| task.node.is_some() || task.attempt > 0);
+    if has_started && !is_new_run {
         return None;
     }
     let goal = match condition {
@@ -42,6 +51,20 @@ pub(crate) fn obstacle(state: &State, service: &Service, task: &Task) -> Option<
         Condition::Completed => "complete",
     };
     waiting(name, goal)
+}
+
+/// Returns a service that a job depends on, and whose tasks are being replaced.
+fn changing_dependency<'a>(state: &'a State, job: &Service) -> Option<&'a Service> {
+    let is_changing = |other: &Service| {
+        // A failed update stays paused for long, and must not end the nightly backups.
+        let has_failed = other.is_paused() && other.release_on_trial().is_none();
+        !other.stopped && (other.update_in_progress().is_some() || has_failed && hold::is_step(job))
+    };
+    let names = stack::dependencies(&job.spec.labels);
+    names
+        .filter_map(|(name, _)| state.service_named(name))
+        .map(|it| &**it)
+        .find(|it| is_changing(it))
 }
 
 /// Returns the tasks that had not ended when the service was last started.

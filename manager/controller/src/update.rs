@@ -1,12 +1,11 @@
 //! Status of a rolling update: pauses it or rolls it back after failures, and completes it.
 
-use std::sync::Arc;
+mod take_back;
 
 use weft_model::{
-    Command, Service, State, Task, Time, access,
-    command::UpdateKind,
+    Command, Service, State, Task, Time,
     object::{UpdateState, UpdateStatus},
-    spec::{FailureAction, RouteTls, ServiceSpec},
+    spec::FailureAction,
 };
 
 use crate::{
@@ -50,7 +49,7 @@ pub(crate) fn run(draft: &mut Draft) {
             && state
                 .with_fellows(&service)
                 .all(|part| rollout::leaving(&state, part).next().is_none());
-        let is_rolled_back = rolls_back && roll_back(draft, &service, &cause);
+        let is_rolled_back = rolls_back && take_back::with_release(draft, &service, &cause);
         if is_rolled_back || !may_recover {
             halt_fellows(draft, &service, is_rolled_back, &cause);
         }
@@ -74,7 +73,7 @@ fn take_back_job(draft: &mut Draft, job: &Service) {
     let state = draft.state().clone();
     let step = hold::awaited_by_schedule(&state, job);
     let Some(failed) = step.and_then(|step| hold::failure(&state, step)) else { return };
-    restore_previous(draft, job);
+    take_back::alone(draft, job);
     if draft.state().service(job.id).is_some_and(|next| next.spec != job.spec) {
         let status = UpdateStatus {
             state: UpdateState::RollbackCompleted,
@@ -111,7 +110,7 @@ fn judge_primary(draft: &mut Draft, service: &Service, update: &UpdateStatus) {
 
 fn take_back(draft: &mut Draft, service: &Service, cause: &str) {
     let Some(update) = service.release_on_trial() else { return };
-    let is_rolled_back = roll_back(draft, service, cause);
+    let is_rolled_back = take_back::with_release(draft, service, cause);
     if !is_rolled_back {
         pause(draft, service, update, &format!(": {cause}"));
     }
@@ -124,7 +123,8 @@ fn halt_fellows(draft: &mut Draft, service: &Service, rolls_back: bool, cause: &
     let state = draft.state().clone();
     for fellow in state.fellows(service).filter(|_| service.rebalance.is_empty()) {
         let Some(update) = fellow.update_in_progress() else { continue };
-        if !(rolls_back && roll_back(draft, fellow, cause)) && fellow.release_on_trial().is_some() {
+        let is_rolled_back = rolls_back && take_back::with_release(draft, fellow, cause);
+        if !is_rolled_back && fellow.release_on_trial().is_some() {
             pause(draft, fellow, update, &format!(": {cause}"));
         }
     }
@@ -152,72 +152,6 @@ fn pause(draft: &mut Draft, service: &Service, update: &UpdateStatus, cause: &st
     };
     let message = format!("{what} paused{cause}");
     set_status(draft, service, UpdateStatus { state, message, pause_after: 0, ..update.clone() });
-}
-
-/// Gives a service its previous spec, if that is of another release and still valid.
-fn restore_previous(draft: &mut Draft, service: &Service) {
-    // The previous spec may have the failing release too.
-    let former =
-        service.previous.clone().filter(|previous| !previous.makes_same_tasks(&service.spec));
-    let before = draft.state().clone();
-    if let Some(mut spec) = former.map(|spec| with_present_routes(&before, service, spec))
-        && crate::volumes::writers::claim_again(draft.state(), Arc::make_mut(&mut spec)).is_ok()
-        && let Ok(vips) = draft.state().choose_vips(&spec, &service.vips)
-    {
-        crate::hosts::project::carry_over(service, Arc::make_mut(&mut spec));
-        Arc::make_mut(&mut spec).keep_registry_auth(&service.spec);
-        let (expect, kind) = (Some(service.meta.version), UpdateKind::Rollback);
-        draft.decide(Command::UpdateService { id: service.id, expect, spec, vips, kind });
-    }
-}
-
-/// Returns false if the former spec cannot be restored, for example because a secret was removed.
-fn roll_back(draft: &mut Draft, service: &Service, cause: &str) -> bool {
-    let before = draft.state().clone();
-    if service.release_on_trial().is_some() {
-        restore_previous(draft, service);
-    }
-    let next =
-        draft.state().service(service.id).filter(|it| it.spec_version != service.spec_version);
-    let Some((status, next)) = next.and_then(|it| Some((it.update.clone()?, it.clone()))) else {
-        return false;
-    };
-    let mut notices = Vec::new();
-    for route in &service.spec.routes {
-        if let Some((command, notice)) = before.return_route(service, route, draft.state()) {
-            draft.decide(command);
-            notices.push(notice);
-        }
-    }
-    notices.extend(access::openings(&before, draft.state()).iter().map(access::Opening::notice));
-    let notices = String::from_iter(notices.iter().map(|notice| format!("; {notice}")));
-    set_status(
-        draft,
-        &next,
-        UpdateStatus { message: format!("{ROLLING_BACK}: {cause}{notices}"), ..status },
-    );
-    true
-}
-
-/// A rule may be why a release has failed, but neither a visitor who is kept out nor a certificate is.
-/// The earlier certificate may have expired since.
-fn with_present_routes(
-    state: &State,
-    service: &Service,
-    earlier: Arc<ServiceSpec>,
-) -> Arc<ServiceSpec> {
-    let mut spec = Arc::unwrap_or_clone(earlier);
-    access::keep_route_restrictions(&mut spec, &service.spec);
-    state.keep_guarded_routes(service, &mut spec);
-    state.leave_moved_routes(&mut spec, &|_| true);
-    for route in spec.routes.iter_mut().filter(|route| route.tls != RouteTls::Off) {
-        if let Ok((_, present)) = state.route(&route.to_string())
-            && matches!(present.tls, RouteTls::Secret(_))
-        {
-            route.tls.clone_from(&present.tls);
-        }
-    }
-    Arc::new(spec)
 }
 
 /// Ends an update all of whose slots are done.

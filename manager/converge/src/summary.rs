@@ -28,6 +28,9 @@ fn line(name: &str, view: &View) -> Line {
             behind.map_or(("waiting", step, ""), |it| (it.state.as_str(), step, it.reason.as_str()))
         }
     };
-    let state = format!("{}/{} {state}", view.running, view.wanted);
+    let state = match view.verdict {
+        Verdict::Failed { .. } => state.to_owned(),
+        _ => format!("{}/{} {state}", view.running, view.wanted),
+    };
     Line { name: name.to_owned(), state, step, reason: reason.to_owned() }
 }

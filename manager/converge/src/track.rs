@@ -268,11 +268,16 @@ impl Tracker {
         self.complete && !self.is_removed && (self.service.is_none() || lacks_tasks())
     }
 
-    /// Returns the task of the current spec that has failed last.
+    /// Returns the task of the written or the current spec that has failed last, or else one that does
+    /// not pass its check.
     pub fn last_failure(&self) -> Option<&v1::Task> {
-        let current =
-            self.tasks.values().filter(|it| it.spec_version == self.service().spec_version);
-        current.filter(|task| has_failed(task)).max_by_key(|task| since(task))
+        let versions = [self.service().spec_version, self.target.service.spec_version];
+        let own = || self.tasks.values().filter(|task| versions.contains(&task.spec_version));
+        let failed = own().filter(|task| has_failed(task)).max_by_key(|task| since(task));
+        let is_taken_back = |task: &v1::Task| task.spec_version != self.service().spec_version;
+        failed.or_else(|| {
+            own().find(|task| is_unready(task) || is_taken_back(task) && runs_or_ran(task))
+        })
     }
 
     /// Returns whether the write has led to an update or rollback in this state.
@@ -591,6 +596,10 @@ impl Tracker {
         };
         (why, self.ps())
     }
+}
+
+fn runs_or_ran(task: &v1::Task) -> bool {
+    !task.node_id.is_empty() && state_of(task) >= TaskState::Starting
 }
 
 fn failed(why: &str, hint: String) -> Verdict {

@@ -41,6 +41,7 @@ pub fn judge(state: &State, now: Time) -> Vec<Problem> {
         problems.extend(ending(&subject, client.issued, client.expires, now, hint));
     }
     problems.extend(backups(state, now));
+    problems.extend(backup_key(state));
     problems
 }
 
@@ -73,6 +74,15 @@ fn backups(state: &State, now: Time) -> impl Iterator<Item = Problem> {
         };
         let text = format!("the last backup of {what} was {} ago", span(now.since(*times.last()?)));
         Some(Subject::new("backup", name).problem("age", severity, text, hint))
+    })
+}
+
+fn backup_key(state: &State) -> Option<Problem> {
+    let name = NodeHealth::CLUSTER_STATE;
+    (state.awaits_saving_of_backup_key() && state.backups().contains_key(name)).then(|| {
+        let text = "the key of the cluster's backups has not been saved".to_owned();
+        let hint = "weft cluster backup-key".to_owned();
+        Subject::new("backup", name).problem("key", Severity::Warning, text, hint)
     })
 }
 

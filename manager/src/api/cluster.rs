@@ -95,6 +95,9 @@ pub async fn unlock_key(
     request: UnlockKeyRequest,
 ) -> Result<UnlockKeyResponse, Status> {
     let mut state = manager.current().await?;
+    if request.of_backups {
+        return backup_key(manager, &state, &request).await;
+    }
     if request.rotate {
         let choice = |state: &State, _: &mut dyn IdSource| {
             let cluster = cluster(state)?;
@@ -110,6 +113,23 @@ pub async fn unlock_key(
     }
     let key = cluster(&state)?.spec.autolock.ok_or_else(no_unlock_key)?;
     Ok(UnlockKeyResponse { key: seal::key_text(&key) })
+}
+
+/// Returns the key that a backup would get now, and records that its owner has it.
+async fn backup_key(
+    manager: &Manager,
+    state: &State,
+    request: &UnlockKeyRequest,
+) -> Result<UnlockKeyResponse, Status> {
+    if request.rotate {
+        let reason = "the key of backups changes with the root certificate";
+        let error = Invalid::new(Field::Rotate, "true", reason).hint("weft cluster ca --rotate");
+        return Err(invalid(&error));
+    }
+    if state.awaits_saving_of_backup_key() {
+        manager.decide(named(request)?, |_, _| Ok(Command::SaveBackupKey)).await?;
+    }
+    Ok(UnlockKeyResponse { key: seal::key_text(&crate::backup::key(&*cluster(state)?)) })
 }
 
 fn no_unlock_key() -> Status {
@@ -144,9 +164,17 @@ pub async fn token(
         return create_extra_token(manager, role, ttl, &request).await;
     }
     if request.rotate {
-        let command = Command::RotateToken { role, secret: new_secret() };
+        let choice = |state: &State, _: &mut dyn IdSource| {
+            let mut commands = vec![Command::RotateToken { role, secret: new_secret() }];
+            // Whoever knew the permanent token may also know the others.
+            let tokens = &cluster(state)?.tokens.extra;
+            let others = tokens.iter().filter(|token| token.role == role).cloned();
+            commands.extend(others.map(|token| Command::RevokeToken { token }));
+            Ok((commands, ()))
+        };
+        manager.decide_all(named(&request)?, choice).await?;
         // The stored secret is returned: a repeated request does not rotate again.
-        (_, state) = manager.decide(named(&request)?, |_, _| Ok(command.clone())).await?;
+        state = manager.current().await?;
     }
     answer(manager, &state, permanent_token(&state, role)?, None)
 }
@@ -430,11 +458,22 @@ pub fn raft_health(status: &StoreStatus) -> RaftHealth {
     }
 }
 
-/// Returns a backup of the cluster, and its own key if it has one.
-pub async fn backup(manager: &Manager) -> Result<(Bytes, Option<String>), Status> {
+/// Returns a backup of the cluster, and its key unless that is the unlock key.
+pub async fn backup(
+    manager: &Manager,
+    accepts_key: bool,
+) -> Result<(Bytes, Option<String>), Status> {
     let state = State::clone(&*manager.current().await?);
+    let cluster = cluster(&state)?;
+    let key =
+        cluster.spec.autolock.is_none().then(|| seal::key_text(&crate::backup::key(&cluster)));
+    if key.is_some() && !accepts_key && !cluster.backup_key_is_saved {
+        let text = "a backup is encrypted, and nobody has saved its key";
+        let hint = "save it with weft cluster backup-key, or set accept_key";
+        return Err(hinted(Code::FailedPrecondition, text, Some(hint)));
+    }
+    let key = key.filter(|_| accepts_key);
     let backup = Backup::new(manager.node(), state);
-    let key = backup.own_key().as_ref().map(seal::key_text);
     let made = weft_proto::task::spawn_blocking(move || backup.to_bytes()).await;
     let made = made.map_err(|error| Status::internal(error.to_string()))?;
     made.map(|file| (Bytes::from(file), key)).map_err(|error| Status::internal(error.to_string()))

@@ -2,14 +2,14 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use tonic::{Code, Status};
+use weft_manager_controller::{guards::Refusal, rollback::Restrictions};
 use weft_model::{Node, Service, State, Task, Time, access};
-use weft_proto::{
-    convert::{details::with_reason, node::state as node_state, reason::Reason, status::hinted},
-    v1,
-};
+use weft_proto::{convert::node::state as node_state, v1};
 
-use crate::Manager;
+use crate::{
+    Manager,
+    admit::{self, Permission},
+};
 
 /// Time after which a node that has not applied its assignments counts as failing to. A node that is
 /// cut off also counts as ready for less than this.
@@ -19,15 +19,22 @@ pub(super) fn notices(before: &State, after: &State) -> Vec<String> {
     access::openings(before, after).iter().map(access::Opening::notice).collect()
 }
 
-pub(super) fn refuse_openings(before: &State, after: &State) -> Result<(), Status> {
-    let texts =
-        Vec::from_iter(access::openings(before, after).into_iter().map(|opening| opening.text));
-    if texts.is_empty() {
-        return Ok(());
+/// Runs the guards on a plan. What the caller could allow is among the notices, and no error.
+pub(super) fn check_plan(
+    manager: &Manager,
+    before: &State,
+    after: &State,
+) -> Result<(), Box<Refusal>> {
+    let manager = manager.allowing([Permission::OpenAccess, Permission::OverwriteSecrets]);
+    admit::judge(before, after, manager.core.clock.now(), manager.consent())
+}
+
+/// Returns what a rollback does with restrictions. `keeps` is the wish of its request.
+pub(super) fn restrictions(manager: &Manager, keeps: bool) -> Restrictions {
+    match manager.consent().allows(Permission::OpenAccess) && !keeps {
+        true => Restrictions::Lift,
+        false => Restrictions::Keep,
     }
-    let message = format!("the rollback opens access: {}", texts.join("; "));
-    let hint = "deploy the earlier release from a file, together with the restrictions";
-    Err(with_reason(hinted(Code::FailedPrecondition, message, Some(hint)), Reason::OpensAccess))
 }
 
 /// Returns the tasks that may run on a node, each with the service whose rules it has.

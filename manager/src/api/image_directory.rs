@@ -93,7 +93,7 @@ impl ImageDirectoryService for Api {
 
 fn needed(state: &State, asked: &v1::PinnedImagesRequest) -> v1::PinnedImagesResponse {
     let specs = state.services().flat_map(|found| found.previous.iter().chain([&found.spec]));
-    let specs = state.released_specs().filter(|_| !asked.without_history).chain(specs);
+    let specs = state.restorable_specs().filter(|_| !asked.without_history).chain(specs);
     // After several paused updates, tasks restart with a spec that is older than the previous one.
     let tasks =
         state.tasks().filter(|it| it.is_live()).map(|it| (&*it.container, &it.service_name));

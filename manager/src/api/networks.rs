@@ -109,6 +109,7 @@ impl NetworkService for Api {
         let unused = |state: &State| {
             let unused = state.networks().filter(|network| {
                 !network.spec.is_default()
+                    && network.policies.is_empty()
                     && state.network_users(network.id).is_empty()
                     && !is_way_back(state, network.id)
             });

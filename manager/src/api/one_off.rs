@@ -21,7 +21,7 @@ use super::{
     Api,
     service_spec::{Source, parse_spec},
 };
-use crate::{resolve, shared::named};
+use crate::{admit::Origin, resolve, shared::named};
 
 pub(super) async fn run(
     api: &Api,
@@ -85,8 +85,8 @@ fn given_spec(
         ));
     }
     let project = state.stack_services(stack::name(&present.labels).unwrap_or_default());
-    let names = project.map(|member| &member.spec.name).collect();
-    let mut spec = parse_spec(state, wire, Source::File(&names))?;
+    let origin = Origin::Written(project.map(|member| member.spec.name.clone()).collect());
+    let mut spec = parse_spec(state, wire, Source::File(&origin))?;
     if spec.container.image == present.container.image && spec.container.image_pin.is_none() {
         spec.container.image_pin.clone_from(&present.container.image_pin);
     }

@@ -13,15 +13,18 @@ use weft_proto::{
     v1,
 };
 
-use crate::resolve;
+use crate::{Manager, admit, resolve};
 
 /// Applies `update` to a copy of the state and describes the result.
 pub(super) fn of(
+    manager: &Manager,
     state: &State,
     before: &Service,
     update: Command,
 ) -> Result<v1::PlanUpdateResponse, Status> {
-    let next = applied(state, update)?.without_grant();
+    let next = applied(state, update)?;
+    super::guards::check_plan(manager, state, &next).map_err(|it| admit::status_of(&it))?;
+    let next = next.without_grant();
     let after = resolve::service(&next, &before.id.to_string())?;
     let cost = forecast::of(&next, &after, &mut SeededIds::new(rand::random()));
     let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);

@@ -66,7 +66,8 @@ impl PolicyService for Api {
     ) -> Answer<v1::RemovePolicyResponse> {
         let request = request.into_inner();
         let command = Command::RemovePolicy { name: request.name.clone() };
-        self.manager()?.decide(named(&request)?, |_, _| Ok(command.clone())).await?;
+        let manager = self.manager()?.allowing([crate::admit::Permission::OpenAccess]);
+        manager.decide(named(&request)?, |_, _| Ok(command.clone())).await?;
         Ok(Response::new(v1::RemovePolicyResponse {}))
     }
 }

@@ -1,13 +1,18 @@
 //! `ProblemService`, and the one list of problems that alerts and metrics read too.
 
+use std::collections::BTreeSet;
+
 use tonic::{Request, Response};
 use weft_manager_controller::{
-    crowding,
+    crowding, release,
     volumes::{apart, forks},
 };
 use weft_manager_health::{self as health, Problem, Severity, Subject, node::Standing};
-use weft_model::{State, Time, spec::Role};
-use weft_proto::v1::{self, problem_service_server::ProblemService};
+use weft_model::{State, Time, spec::Role, stack};
+use weft_proto::{
+    convert::port::short_list,
+    v1::{self, problem_service_server::ProblemService},
+};
 
 use super::{Answer, Api, guards, nodes, routes};
 use crate::{dispatcher::stopped::STOPPED, manager::Manager};
@@ -202,5 +207,28 @@ fn of_certificates_and_volumes(state: &State, now: Time) -> Vec<Problem> {
             subject.problem("writers", Severity::Warning, found.reason, found.hint)
         })
     });
-    of_routes.chain(of_volumes).chain(of_members).chain(of_writers).collect()
+    of_routes
+        .chain(of_volumes)
+        .chain(of_members)
+        .chain(of_writers)
+        .chain(of_releases(state))
+        .collect()
+}
+
+fn of_releases(state: &State) -> Vec<Problem> {
+    let stacks =
+        BTreeSet::from_iter(state.services().filter_map(|it| stack::name(&it.spec.labels)));
+    let problem = |stack: &str| {
+        let half = release::half_applied(state, stack)?;
+        let [failed, applied] = [&half.failed, &half.applied]
+            .map(|all| short_list(&all.iter().map(|service| service.spec.name.clone()).collect()));
+        let text = format!(
+            "stack {stack}: release {} is half applied: it has failed in {failed}, and runs in {applied}",
+            half.number
+        );
+        let hint = format!("deploy a release that works, or: weft stack rollback {stack}");
+        let subject = Subject::new("stack", stack).of(half.applied[0].id);
+        Some(subject.problem("half-applied", Severity::Warning, text, hint))
+    };
+    stacks.into_iter().filter_map(problem).collect()
 }

@@ -52,9 +52,16 @@ pub async fn rotate(
         };
         rotation.keep_clients = request.keep_clients;
         info!(root = rotation.id, "root certificate rotation started");
-        let ended = if request.keep_clients { Vec::new() } else { renewed };
         let rotation = Box::new(rotation);
-        Ok((vec![Command::RotateRoot { rotation, certificate_expiry: expiry }], ended))
+        let mut commands = vec![Command::RotateRoot { rotation, certificate_expiry: expiry }];
+        if request.keep_clients {
+            return Ok((commands, Vec::new()));
+        }
+        // The key of a device does not depend on the root, and whoever had that could add one.
+        let devices = state.devices().filter(|(device, _)| device.wanted_device().is_some());
+        commands.extend(devices.map(|(device, _)| Command::RemoveDevice { id: device.id }));
+        let devices = state.credentials(now).into_iter().filter(|it| it.kind == Kind::Device);
+        Ok((commands, renewed.into_iter().chain(devices).collect()))
     };
     let ended = manager.decide_all(named(&request)?, choice).await?.unwrap_or_default();
     let mut root_rotation = progress(&*manager.current().await?);

@@ -1,100 +1,32 @@
-//! The certificates of routes in the API: checks of those in secrets, and the state of all.
+//! The state of the certificates of routes, for the API.
 
-use tonic::{Code, Status};
 use weft_model::{
-    Command, Service, State, Time,
+    Service, State, Time,
     acme::LETS_ENCRYPT,
-    secret::SecretData,
-    spec::{Field, Invalid, Route, RouteTls, ServiceSpec},
-    stack,
-    team::Right,
+    spec::{Route, RouteTls, ServiceSpec},
 };
-use weft_proto::{
-    convert::{
-        status::{hinted, invalid},
-        value::timestamp,
-    },
-    v1,
-};
+use weft_proto::{convert::value::timestamp, v1};
 
-use crate::https::pem::Leaf;
+use crate::{admit::certificates::served, https::pem::Leaf};
 
-/// Checks the certificates that a command would give to routes.
-pub(super) fn check_command(state: &State, command: &Command, now: Time) -> Result<(), Status> {
-    match command {
-        Command::CreateService { spec, .. } | Command::UpdateService { spec, .. } => {
-            check_service(state, state, spec, now)
-        }
-        Command::UpdateSecret { id, data: Some(data), .. } => {
-            let Some(secret) = state.secret(*id) else { return Ok(()) };
-            let name = &secret.spec.name;
-            for (_, route) in state.routes().filter(|(it, _)| secret.is_used_by_routes(&it.spec)) {
-                if route.uses_secret(name) {
-                    check(state, route, name, data, now)?;
-                }
-                if route.basic_auth.eq_ignore_ascii_case(name) {
-                    check_logins(route, data)?;
-                }
-            }
-            Ok(())
-        }
-        _ => Ok(()),
-    }
-}
-
-/// Checks the routes of a service with the secrets of `after`. The state refuses missing ones.
-pub(super) fn check_service(
-    before: &State,
-    after: &State,
-    spec: &ServiceSpec,
-    now: Time,
-) -> Result<(), Status> {
-    spec.routes.iter().try_for_each(|route| {
-        let has_proxy =
-            after.cluster().is_some_and(|cluster| !cluster.spec.trusted_proxies.is_empty());
-        if route.needs_https_proxy() && !has_proxy && !before.routes().any(|(_, old)| old == route)
-        {
-            let hint = "turn TLS on, or name the proxy that ends it: \
-                        weft cluster update --trusted-proxy CIDR";
-            let error = Invalid::new(Field::Route, route, "would send passwords in the clear");
-            return Err(invalid(&error.hint(hint)));
-        }
-        check_takeover(before, route)?;
-        after.route_secret(&route.basic_auth).map_or(Ok(()), |it| check_logins(route, &it.data))?;
-        match (&route.tls, after.served_certificate(&route.host, &route.tls)) {
-            (RouteTls::Secret(name), Some(data)) => check(before, route, name, data, now),
-            _ => Ok(()),
-        }
-    })
-}
-
-/// Refuses a user's secret that would replace the one with which another stack serves the host.
-fn check_takeover(before: &State, route: &Route) -> Result<(), Status> {
-    let Some(grant) = before.grant() else { return Ok(()) };
-    let of_host = || before.routes().filter(|(_, other)| other.host == route.host);
-    let Some(served @ RouteTls::Secret(_)) = of_host().map(|(_, other)| &other.tls).min() else {
-        return Ok(());
-    };
-    let is_foreign = of_host().any(|(service, other)| {
-        other.tls == *served && !grant.allows(Right::Deploy, stack::name(&service.spec.labels))
-    });
-    if is_foreign && route.tls < *served {
-        let message = format!("route {route} would replace another stack's certificate");
-        let hint = "leave out the certificate: all routes of a host share one";
-        return Err(hinted(Code::PermissionDenied, message, Some(hint)));
-    }
-    Ok(())
-}
-
-/// Gives the routes of an earlier spec their present certificates, where clients would refuse their own.
+/// Gives the routes of an earlier spec their present certificates, where clients would refuse their own,
+/// or other routes of the host have the present one.
 /// Returns a notice for each.
 pub(super) fn keep_working(state: &State, earlier: &mut ServiceSpec, now: Time) -> Vec<String> {
     let mut notices = Vec::new();
     for route in &mut earlier.routes {
         let Ok((_, present)) = state.route(&route.to_string()) else { continue };
         let [own, working] = [&route.tls, &present.tls].map(|tls| served(state, &route.host, tls));
-        if let Some(why) = own.zip(working).and_then(|(own, working)| own.worse_than(&working, now))
-        {
+        let is_of_others = state.routes().any(|(service, other)| {
+            service.spec.name != earlier.name
+                && other.host == route.host
+                && other.tls == present.tls
+        });
+        let why = own.zip(working).and_then(|(own, working)| {
+            let differs = is_of_others && own.der != working.der;
+            own.worse_than(&working, now).or(differs.then(|| "is not that of its host".to_owned()))
+        });
+        if let Some(why) = why {
             notices.push(format!(
                 "route {route} keeps its present certificate: the earlier one {why}"
             ));
@@ -102,38 +34,6 @@ pub(super) fn keep_working(state: &State, earlier: &mut ServiceSpec, now: Time) 
         }
     }
     notices
-}
-
-fn check_logins(route: &Route, data: &SecretData) -> Result<(), Status> {
-    data.logins().map(drop).map_err(|why| {
-        let error = Invalid::new(Field::Route, route, format!("secret {} {why}", route.basic_auth));
-        invalid(&error.hint("write one USER:PASSWORD on each line; the nodes get only hashes"))
-    })
-}
-
-/// Refuses a content that an edge cannot serve, or that would take a working host down.
-fn check(
-    before: &State,
-    route: &Route,
-    secret: &str,
-    data: &SecretData,
-    now: Time,
-) -> Result<(), Status> {
-    let host = &route.host;
-    let origins = || before.routes().filter(|(_, it)| it.host == *host).map(|(_, it)| &it.tls);
-    // A certificate that stays must not block other changes of its service.
-    if before.served_certificate(host, &route.tls) == Some(data)
-        && origins().any(|it| *it == route.tls)
-    {
-        return Ok(());
-    }
-    let refusal = |why: String| {
-        invalid(&Invalid::new(Field::Route, route, format!("secret {secret} {why}"))
-            .hint("the secret needs the host's valid certificate, its chain and its key, as from: cat fullchain.pem key.pem"))
-    };
-    let leaf = Leaf::serving(data, host).map_err(refusal)?;
-    let present = origins().min().and_then(|tls| served(before, host, tls));
-    present.and_then(|it| leaf.worse_than(&it, now)).map_or(Ok(()), |why| Err(refusal(why)))
 }
 
 /// Returns why clients refuse the certificate that a host has in a secret.
@@ -178,10 +78,6 @@ pub(super) fn terms(state: &State) -> Option<String> {
             .to_owned(),
         other => format!("by ordering certificates, you accept the terms that {other} names"),
     })
-}
-
-pub(super) fn served(state: &State, host: &str, tls: &RouteTls) -> Option<Leaf> {
-    Leaf::of(state.served_certificate(host, tls)?).ok()
 }
 
 pub(super) fn to_wire(

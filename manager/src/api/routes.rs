@@ -3,7 +3,10 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use tonic::{Code, Request, Response, Status};
-use weft_manager_controller::ids::IdSource;
+use weft_manager_controller::{
+    ids::IdSource,
+    route_moves::{self, Fate},
+};
 use weft_model::{
     Command, Service, State, Time,
     acme::OrderStep,
@@ -20,8 +23,13 @@ use weft_proto::{
     well_known::FieldMask,
 };
 
-use super::{Answer, Api, route_certificates as certificates, route_traffic, services};
-use crate::{https::visit::Visit, resolve, shared::named};
+use super::{Answer, Api, plan, route_certificates as certificates, route_traffic, services};
+use crate::{
+    admit::{Origin, Permission, certificates::served},
+    https::visit::Visit,
+    resolve,
+    shared::named,
+};
 
 /// Longest wait of a check for all edges to have the route.
 const EDGES_WITHIN: Duration = Duration::from_millis(500);
@@ -32,24 +40,21 @@ impl RouteService for Api {
         &self,
         request: Request<v1::CreateRouteRequest>,
     ) -> Answer<v1::CreateRouteResponse> {
-        let (manager, request) = (self.manager()?, request.into_inner());
+        let request = request.into_inner();
+        let manager =
+            self.manager()?.allowing(request.replace.then_some(Permission::ReplaceCertificates));
         let spec = request.spec.clone().unwrap_or_default();
         let choice = |state: &State, _: &mut dyn IdSource| {
-            let (commands, now) = (creation(state, &request, &spec)?, manager.core.clock.now());
-            commands.iter().try_for_each(|it| certificates::check_command(state, it, now))?;
-            let heir = resolve::service(state, &request.service)?;
-            let gap = handover_gap(state, &heir, &spec.name);
-            Ok((commands, (certificates::terms(state), firewalls(state), gap)))
+            Ok((creation(state, &request, &spec)?, (certificates::terms(state), firewalls(state))))
         };
-        let (terms, firewalls, gap) =
+        let (terms, firewalls) =
             manager.decide_all(named(&request)?, choice).await?.unwrap_or_default();
         manager.warn(route::widened(&spec.allow));
         let state = manager.view();
         let (owner, route) = find(&state, &spec.name)?;
-        let mut service = services::changed(&manager, &state, &owner.id.to_string())?;
+        let mut service = services::changed(&manager, &state, &request.service)?;
         service.notices.extend(terms.filter(|_| route.tls == RouteTls::Acme));
         service.notices.extend(firewalls);
-        service.notices.extend(gap);
         let route = View::of(&state, manager.core.clock.now()).to_wire(owner, route);
         Ok(Response::new(v1::CreateRouteResponse { route: Some(route), service: Some(service) }))
     }
@@ -86,10 +91,14 @@ impl RouteService for Api {
     ) -> Answer<v1::RemoveRouteResponse> {
         let request = request.into_inner();
         let choice = |state: &State, _: &mut dyn IdSource| {
-            let (service, route) = find(state, &request.route)?;
-            update(state, service, Some(route), None)
+            let (_, route) = find(state, &request.route)?;
+            // Two services have a route that is moving.
+            let holders =
+                state.publishing_services().filter(|it| it.spec.route_like(route).is_some());
+            let commands = holders.map(|holder| update(state, holder, route, None));
+            Ok((commands.collect::<Result<_, _>>()?, ()))
         };
-        self.manager()?.decide(named(&request)?, choice).await?;
+        self.manager()?.decide_all(named(&request)?, choice).await?;
         Ok(Response::new(v1::RemoveRouteResponse {}))
     }
 
@@ -147,9 +156,8 @@ fn creation(
     spec: &v1::RouteSpec,
 ) -> Result<Vec<Command>, Status> {
     let service = resolve::service(state, &request.service)?;
-    let (present, mut commands) = (state.route(&spec.name).ok(), Vec::new());
     let mut spec = spec.clone();
-    if let Some((owner, old)) = present {
+    if let Ok((owner, old)) = state.route(&spec.name) {
         let level = level::of_sender("CreateRouteRequest", request, request.schema_level, &[])
             .map_err(|error| invalid(&error))?;
         level::keep_newer("RouteSpec", &mut spec, || route::spec(old), level);
@@ -157,49 +165,57 @@ fn creation(
             let message = format!("route {old} already leads to {}:{}", owner.spec.name, old.port);
             return Err(hinted(Code::AlreadyExists, message, Some("to change it, add --replace")));
         }
-        if owner.id != service.id {
-            commands.push(update(state, owner, Some(old), None)?);
-        }
     }
-    let last = update(state, &service, present.map(|(_, old)| old), Some(spec))?;
-    // An update without changes would lose the previous spec, or resume a paused update.
-    if !matches!(&last, Command::UpdateService { spec, .. } if spec.routes == service.spec.routes) {
-        commands.push(last);
+    let wanted = route::specs_of(&[spec]).map_err(|error| invalid(&error))?.remove(0);
+    let mut commands = route_moves::prepare(state, &service.spec.name, &wanted, &|_| Fate::Kept);
+    let mut next = state.clone();
+    commands
+        .iter()
+        .try_for_each(|it| plan::applied(&next, it.clone()).map(|after| next = after))?;
+    let mut changes = vec![(service.id, wanted.clone())];
+    // The certificate belongs to the host.
+    let has_other_secret = |other: &Route| {
+        other.host == wanted.host
+            && other.path != wanted.path
+            && matches!((&other.tls, &wanted.tls), (RouteTls::Secret(old), RouteTls::Secret(new)) if old != new)
+    };
+    let others = state.routes().filter(|(_, other)| request.replace && has_other_secret(other));
+    changes.extend(
+        others.map(|(holder, it)| (holder.id, Route { tls: wanted.tls.clone(), ..it.clone() })),
+    );
+    for (id, route) in changes {
+        let holder = resolve::service(&next, &id.to_string())?;
+        // An update without changes would lose the previous spec, or resume a paused update.
+        if !holder.spec.routes.contains(&route) {
+            let command = update(&next, &holder, &route, Some(&route))?;
+            next = plan::applied(&next, command.clone())?;
+            commands.push(command);
+        }
     }
     Ok(commands)
 }
 
+/// Returns the update that takes from a service its route with the name of `named`, and gives it `added`.
 fn update(
     state: &State,
     service: &Service,
-    removed: Option<&Route>,
-    added: Option<v1::RouteSpec>,
+    named: &Route,
+    added: Option<&Route>,
 ) -> Result<Command, Status> {
-    let kept = service.spec.routes.iter().filter(|route| Some(*route) != removed);
-    let routes = kept.map(route::spec).chain(added).collect();
+    let kept = service.spec.routes.iter().filter(|it| Some(*it) != service.spec.route_like(named));
+    let routes = kept.chain(added).map(route::spec).collect();
     let request = v1::UpdateServiceRequest {
         spec: Some(v1::ServiceSpec { routes, ..Default::default() }),
         schema_level: level::LEVEL,
         update_mask: Some(FieldMask { paths: vec!["routes".to_owned()] }),
         ..Default::default()
     };
-    services::requested_update(state, service, &request, services::Source::Command)
-}
-
-/// Returns the notice for a route that leaves running tasks for a service that cannot serve it yet.
-pub(super) fn handover_gap(before: &State, heir: &Service, route: &str) -> Option<String> {
-    let serves = |service: &Service| {
-        service.spec.needs_ingress() && before.tasks_of(service.id).any(|task| task.is_ready())
-    };
-    let (owner, route) = before.route(route).ok()?;
-    let has_gap = serves(owner) && !before.service(heir.id).is_some_and(|heir| serves(heir));
-    has_gap.then(|| {
-        format!(
-            "route {route} is down until a new task of {} is ready; a service that has another route \
-             takes over without a gap",
-            heir.spec.name
-        )
-    })
+    services::requested_update(
+        state,
+        service,
+        &request,
+        services::Source::Command(&Origin::default()),
+    )
 }
 
 /// Returns the notice for a cluster's first route about firewalls that Weft does not open. The leader's
@@ -255,8 +271,10 @@ impl<'a> View<'a> {
 
     fn to_wire(&self, service: &Service, route: &Route) -> v1::Route {
         let certificate = |tls| certificates::to_wire(self.state, &route.host, tls, self.now);
+        // While a route moves, its settings are those of the next service.
+        let port = service.spec.route_like(route).map_or(route.port, |own| own.port);
         v1::Route {
-            spec: Some(route::spec(route)),
+            spec: Some(route::spec(&Route { port, ..route.clone() })),
             service: service.spec.name.clone(),
             url: route.url(),
             certificate: self.tls(route).map(certificate),
@@ -265,8 +283,7 @@ impl<'a> View<'a> {
     }
 
     async fn check(&self, service: &Service, route: &Route) -> Result<(), Unready> {
-        let leaf =
-            self.tls(route).and_then(|tls| certificates::served(self.state, &route.host, tls));
+        let leaf = self.tls(route).and_then(|tls| served(self.state, &route.host, tls));
         let leaf = leaf.filter(|leaf| leaf.flaw(self.now).is_none());
         if let Some(missing) = self.to_wire(service, route).certificate.filter(|_| leaf.is_none()) {
             return Err(match (missing.secret.as_str(), missing.problem.as_str()) {

@@ -16,13 +16,14 @@ use weft_proto::{
     v1::{self, secret_service_server::SecretService},
 };
 
+use super::secret_containers::ContainerUses;
 use super::{
     Answer, Api,
     networks::{cluster, pruned},
-    pages, route_certificates,
+    pages,
     unproved::replaces_unproved,
 };
-use crate::{resolve, shared::named};
+use crate::{admit::Permission, resolve, shared::named};
 
 #[tonic::async_trait]
 impl SecretService for Api {
@@ -89,16 +90,19 @@ impl SecretService for Api {
                 labels.remove(weft_model::secret::UNDEPLOYED_LABEL);
             }
             let is_new = request.data.as_ref().is_some_and(|data| data[..] != *secret.data.bytes());
+            if is_new && secret.spec.kind == SecretKind::Secret && stack::name(&labels).is_some() {
+                labels.insert(weft_model::secret::BY_HAND_LABEL.to_owned(), true.to_string());
+            }
             if request.refuse_other_stack && is_new {
                 super::owner::check_owner(&secret.spec.labels, &labels, super::owner::EXTERNAL)?;
             }
             let expect = (request.version != 0).then_some(request.version);
             let (command, updates) =
                 update(state, &secret, expect, labels, request.data.as_deref(), |_| true)?;
-            route_certificates::check_command(state, &command, self.manager()?.core.clock.now())?;
             Ok(([vec![command], updates].concat(), secret.id.to_string()))
         };
-        let id = self.manager()?.decide_all(named(&request)?, choice).await?;
+        let manager = self.manager()?.allowing([Permission::OverwriteSecrets]);
+        let id = manager.decide_all(named(&request)?, choice).await?;
         let id = id.unwrap_or_else(|| request.secret.clone());
         let state = self.manager()?.view();
         let secret = Some(convert::secret(&state, &*find(&state, request.kind, &id)?));
@@ -111,14 +115,13 @@ impl SecretService for Api {
     ) -> Answer<v1::RemoveSecretResponse> {
         let request = request.into_inner();
         let manager = self.manager()?;
-        let mut notices = Vec::new();
+        let containers = ContainerUses::ask(&manager, kind_of(request.kind)?).await;
         let choice = |state: &State, _: &mut dyn IdSource| {
             let secret = find(state, request.kind, &request.secret)?;
-            notices = unfinished_updates(state, &secret);
+            containers.check_unused(&secret)?;
             Ok(Command::RemoveSecret { id: secret.id })
         };
         let (secret_id, _) = manager.decide(named(&request)?, choice).await?;
-        manager.warn(notices);
         Ok(Response::new(v1::RemoveSecretResponse { secret_id }))
     }
 
@@ -127,12 +130,16 @@ impl SecretService for Api {
         request: Request<v1::PruneSecretsRequest>,
     ) -> Answer<v1::PruneSecretsResponse> {
         let (name, kind) = (named(request.get_ref())?, kind_of(request.get_ref().kind)?);
+        let manager = self.manager()?;
+        let containers = ContainerUses::ask(&manager, kind).await;
+        containers.check_complete()?;
         let unused = |state: &State| {
             let specs = || state.services().flat_map(|service| service.specs_in_use());
             let unused = state.secrets(kind).filter(|it| !specs().any(|spec| it.is_used_by(spec)));
+            let unused = unused.filter(|secret| containers.check_unused(secret).is_ok());
             unused.map(|secret| Command::RemoveSecret { id: secret.id }).collect()
         };
-        let (outcome, before) = self.manager()?.decide_each(name, unused).await?;
+        let (outcome, before) = manager.decide_each(name, unused).await?;
         let name_of = |id: String| {
             let found = id.parse().ok().and_then(|id| before.secret(id));
             found.map_or(id, |secret| secret.spec.name.clone())
@@ -140,20 +147,6 @@ impl SecretService for Api {
         let removed = pruned(outcome)?.into_iter().map(name_of).collect();
         Ok(Response::new(v1::PruneSecretsResponse { removed }))
     }
-}
-
-/// Returns a notice for each service that needs a secret only for the slots that its update has not reached.
-fn unfinished_updates(state: &State, secret: &Secret) -> Vec<String> {
-    let users =
-        state.services().filter(|own| own.specs_in_use().any(|spec| secret.is_used_by(spec)));
-    let notices = users.map(|service| {
-        format!(
-            "the update of {} is not complete: without {}, its old tasks cannot start again, and it \
-             cannot be rolled back",
-            service.spec.name, secret.spec.name
-        )
-    });
-    notices.collect()
 }
 
 pub(super) fn create(wire: &v1::SecretSpec, ids: &mut dyn IdSource) -> Result<Command, Status> {

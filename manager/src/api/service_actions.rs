@@ -1,14 +1,15 @@
-//! Calls that start tasks without a change of the spec: a run of a job, and a rebalance.
+//! Calls that start tasks without a change of the spec: a run of a job, the start of a task that has
+//! ended, and a rebalance.
 
 use tonic::{Code, Status};
 use weft_manager_controller::{
-    crowding,
+    crowding, fill,
     ids::{IdSource, SeededIds},
     rebalance::{self, Plan},
     runs,
     volumes::node_name,
 };
-use weft_model::{Command, State, id::MoveId};
+use weft_model::{Command, NodeId, State, id::MoveId};
 use weft_proto::{
     convert::{
         service::service as to_wire,
@@ -18,7 +19,7 @@ use weft_proto::{
 };
 
 use super::{Api, moves::show};
-use crate::{resolve, shared::named};
+use crate::{manager::Manager, resolve, shared::named};
 
 pub(super) async fn run(
     api: &Api,
@@ -45,6 +46,32 @@ pub(super) async fn run(
     let (id, state) = api.manager()?.decide(named(request)?, choice).await?;
     let job = resolve::service(&state, &id)?;
     Ok(v1::RunServiceResponse { service: Some(to_wire(&state, &job)) })
+}
+
+pub(super) async fn start_task(manager: &Manager, node: NodeId, id: &str) -> Result<(), Status> {
+    let choice = |state: &State, ids: &mut dyn IdSource| {
+        let task = id.parse().ok().and_then(|id| state.task(id)).filter(|it| it.node == Some(node));
+        let both = task.and_then(|task| Some((task, state.service(task.service)?)));
+        let (task, service) = both.ok_or_else(|| Status::not_found("the task has been removed"))?;
+        let name = &service.spec.name;
+        tracing::debug!(task = task.name(), "a node asks for the successor of a task");
+        let (message, hint) = match service.spec.mode {
+            _ if service.stopped => ("the service is stopped", "weft compose start".to_owned()),
+            mode if mode.is_job() => ("the task is of a job", format!("weft service run {name}")),
+            // The node repeats the call until its report has arrived.
+            _ if !task.status.state.is_final() => {
+                return Err(Status::unavailable("the task has not ended yet"));
+            }
+            _ => {
+                return Ok((
+                    fill::start_again(state, service, task, manager.core.clock.now(), ids),
+                    (),
+                ));
+            }
+        };
+        Err(hinted(Code::FailedPrecondition, message, Some(&hint)))
+    };
+    manager.decide_all(None, choice).await.map(drop)
 }
 
 pub(super) async fn rebalance(

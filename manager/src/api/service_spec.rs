@@ -6,25 +6,24 @@ use tonic::Status;
 use weft_manager_controller::{templates, volumes::writers};
 use weft_model::{
     State,
-    spec::{Field, Invalid, ServiceSpec},
+    spec::{FailureAction, Field, Invalid, ServiceSpec},
 };
 use weft_proto::{
     convert::{
-        service::spec_of,
-        status::{invalid, refused},
+        service::{spec_of, still_unsent},
+        status::invalid,
     },
     v1,
 };
 
 use super::secrets;
-use crate::resolve;
+use crate::{admit::Origin, resolve};
 
 /// Where a spec comes from.
 #[derive(Clone, Copy)]
 pub(super) enum Source<'a> {
-    Command,
-    /// A file with the services of these names.
-    File(&'a BTreeSet<&'a String>),
+    Command(&'a Origin),
+    File(&'a Origin),
 }
 
 /// Parses and validates a spec, with its networks looked up by name.
@@ -41,14 +40,20 @@ pub(super) fn parse_spec(
         SpecError::Name(status) => status,
     })?;
     spec.container.secrets = secrets::uses(state, wire)?;
-    let claimed = match source {
-        Source::Command => writers::claim_alone(state, &mut spec),
-        Source::File(all) => writers::claim(state, &mut spec, &|other| all.contains(&other.name)),
-    };
-    claimed.map_err(|error| refused(&error))?;
+    let (Source::Command(origin) | Source::File(origin)) = source;
+    writers::note_rivals(state, &mut spec, origin);
+    let present = state.service_named(&spec.name).map(|service| &service.spec);
+    let pauses = spec.update.failure_action == FailureAction::Pause;
     if let Source::File(_) = source {
         state.keep_confined(&mut spec);
+        spec.update.pause_is_stated =
+            wire.update.is_some_and(|it| it.failure_action() == v1::FailureAction::Pause);
+        spec.unsent.extend(present.iter().flat_map(|present| present.unsent.clone()));
+    } else {
+        spec.update.pause_is_stated = pauses && present.is_some_and(|it| it.update.pause_is_stated);
     }
+    spec.unsent = still_unsent(&spec, &spec.unsent);
+    state.leave_out_remarks(&mut spec);
     state.confine(&mut spec);
     refuse_duplicate_networks(state, &spec).map_err(|error| invalid(&error))?;
     check_new_constraints(state, &spec).map_err(|error| invalid(&error))?;

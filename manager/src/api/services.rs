@@ -8,12 +8,11 @@ use weft_manager_controller::{
     hosts::project,
     ids::{IdSource, SeededIds},
     ingress,
-    volumes::{notices, writers},
+    volumes::notices,
 };
 use weft_model::{
     Command, Service, ServiceId, State, access,
     command::UpdateKind,
-    object::UpdateState,
     spec::{ServicePort, ServiceSpec},
 };
 use weft_proto::{
@@ -32,11 +31,12 @@ use weft_proto::{
 
 pub(super) use super::service_spec::Source;
 use super::{
-    Answer, Api, changes, logs, one_off, pages, plan, route_certificates, service_actions,
+    Answer, Api, changes, complete, logs, one_off, origin_of, pages, plan, route_certificates,
+    service_actions,
     service_spec::parse_spec,
     unproved::{interrupts_trial, supersedes},
 };
-use crate::{resolve, shared::named};
+use crate::{admit::Origin, resolve, shared::named};
 
 #[tonic::async_trait]
 impl ServiceService for Api {
@@ -46,19 +46,26 @@ impl ServiceService for Api {
         &self,
         request: Request<CreateServiceRequest>,
     ) -> Answer<CreateServiceResponse> {
-        let manager = self.manager()?;
         let name = named(request.get_ref())?;
-        let wire = request.into_inner().spec.unwrap_or_default();
+        let images =
+            complete::Images::new(self.manager()?, origin_of(&request).ok(), name.as_ref());
+        let CreateServiceRequest { spec, lookup, deployed_with, .. } = request.into_inner();
+        let mut wire = spec.unwrap_or_default();
+        let completed =
+            images.complete_service(&mut wire, lookup.unwrap_or_default(), None).await?;
+        let origin = Origin::Written(deployed_with.into_iter().collect());
+        let manager =
+            self.manager()?.allowing(completed.permission).with_specs_from(origin.clone());
         let choice = |state: &State, ids: &mut dyn IdSource| {
-            let command = create(state, &wire, Source::Command, ids)?;
-            route_certificates::check_command(state, &command, manager.core.clock.now())?;
-            Ok(command)
+            create(state, &wire, Source::Command(&origin), ids)
         };
         let (id, state) = manager.decide(name, choice).await?;
         if let Ok(service) = resolve::service(&state, &id) {
             manager.warn(default_network::notice(&state, &service.spec));
         }
-        Ok(Response::new(CreateServiceResponse { service: Some(changed(&manager, &state, &id)?) }))
+        let mut service = changed(&manager, &state, &id)?;
+        completed.add_notices(&mut service.notices);
+        Ok(Response::new(CreateServiceResponse { service: Some(service) }))
     }
 
     async fn list(&self, request: Request<ListServicesRequest>) -> Answer<ListServicesResponse> {
@@ -84,13 +91,13 @@ impl ServiceService for Api {
         &self,
         request: Request<UpdateServiceRequest>,
     ) -> Answer<UpdateServiceResponse> {
-        let manager = self.manager()?;
+        let name = named(request.get_ref())?;
+        let (manager, completed) = complete_update(self, &request, name.as_ref()).await?;
         let request = request.into_inner();
-        let name = named(&request)?;
+        let source = Source::Command(&manager.consent().origin);
         let choice = |state: &State, _: &mut dyn IdSource| {
             let service = resolve::service(state, &request.service)?;
-            let command = requested_update(state, &service, &request, Source::Command)?;
-            route_certificates::check_command(state, &command, manager.core.clock.now())?;
+            let command = completed_update(state, &service, &request, &completed, source)?;
             if request.refuse_if_stuck {
                 plan::refuse_if_stuck(&plan::applied(state, command.clone())?, &service)?;
             }
@@ -119,80 +126,34 @@ impl ServiceService for Api {
             let service = resolve::service(&state, &id)?;
             manager.warn(weft_manager_controller::inherit::notices(&state, &service));
         }
-        Ok(Response::new(UpdateServiceResponse { service: Some(changed(&manager, &state, &id)?) }))
+        let mut service = changed(&manager, &state, &id)?;
+        completed.add_notices(&mut service.notices);
+        Ok(Response::new(UpdateServiceResponse { service: Some(service) }))
     }
 
     async fn plan_update(
         &self,
         request: Request<UpdateServiceRequest>,
     ) -> Answer<v1::PlanUpdateResponse> {
-        let state = self.manager()?.current().await?;
-        let service = resolve::service(&state, &request.get_ref().service)?;
-        let command = requested_update(&state, &service, request.get_ref(), Source::Command)?;
-        route_certificates::check_command(&state, &command, self.manager()?.core.clock.now())?;
-        plan::of(&state, &service, command).map(Response::new)
+        let (manager, completed) = complete_update(self, &request, None).await?;
+        let (state, request) = (manager.current().await?, request.get_ref());
+        let service = resolve::service(&state, &request.service)?;
+        let source = Source::Command(&manager.consent().origin);
+        let command = completed_update(&state, &service, request, &completed, source)?;
+        let mut plan = plan::of(&manager, &state, &service, command)?;
+        completed.add_notices(&mut plan.notices);
+        Ok(Response::new(plan))
     }
 
     async fn rollback(
         &self,
         request: Request<RollbackServiceRequest>,
     ) -> Answer<RollbackServiceResponse> {
-        let manager = self.manager()?;
-        let name = named(request.get_ref())?;
-        let mut notices = Vec::new();
-        let RollbackServiceRequest { service, keep_restrictions, refuse_if_opens, .. } =
-            request.into_inner();
-        let choice = |state: &State, _: &mut dyn IdSource| {
-            let service = resolve::service(state, &service)?;
-            let previous = service.rollback_target().ok_or_else(|| {
-                let message = format!("service {} has no previous spec", service.spec.name);
-                hinted(Code::FailedPrecondition, message, Some("it has not been updated yet"))
-            })?;
-            let version = Some(service.meta.version);
-            let mut previous = previous.clone();
-            project::carry_over(&service, &mut previous);
-            previous.keep_registry_auth(&service.spec);
-            if keep_restrictions {
-                state.keep_confined(&mut previous);
-            }
-            state.confine(&mut previous);
-            writers::claim_again(state, &mut previous).map_err(|error| refused(&error))?;
-            notices = state.leave_moved_routes(&mut previous, &|_| true);
-            notices.extend(route_certificates::keep_working(
-                state,
-                &mut previous,
-                manager.core.clock.now(),
-            ));
-            notices.extend(undone_rollback(&service));
-            notices.extend(remaining_update(&service));
-            if keep_restrictions {
-                notices.extend(access::keep_restrictions(&mut previous, &service.spec));
-                state.keep_guarded_routes(&service, &mut previous);
-            }
-            let command = update(state, &service, previous, version, UpdateKind::Rollback)?;
-            let mut next = plan::applied(state, command.clone())?;
-            plan::refuse_stuck_limits(state, &next)?;
-            let mut commands = vec![command];
-            for route in &service.spec.routes {
-                // A user may lack the right to the former service.
-                if let Some((command, notice)) = state.return_route(&service, route, &next)
-                    && let Ok(returned) = plan::applied(&next, command.clone())
-                {
-                    next = returned;
-                    commands.push(command);
-                    notices.push(notice);
-                }
-            }
-            if keep_restrictions || refuse_if_opens {
-                super::guards::refuse_openings(state, &next)?;
-            }
-            Ok((commands, ()))
-        };
-        manager.decide_all(name, choice).await?;
-        manager.warn(notices);
-        Ok(Response::new(RollbackServiceResponse {
-            service: Some(changed(&manager, &manager.view(), &service)?),
-        }))
+        let manager = self.manager()?.with_specs_from(Origin::History);
+        let request = request.get_ref();
+        super::service_rollback::run(&manager, request).await?;
+        let service = Some(changed(&manager, &manager.view(), &request.service)?);
+        Ok(Response::new(RollbackServiceResponse { service }))
     }
 
     async fn run(&self, request: Request<v1::RunServiceRequest>) -> Answer<v1::RunServiceResponse> {
@@ -223,7 +184,7 @@ impl ServiceService for Api {
         let mut notices = Vec::new();
         let choice = |state: &State, _: &mut dyn IdSource| {
             let service = resolve::service(state, &service)?;
-            notices = notices::of_removed_service(state, &service);
+            notices = notices::of_removed_service(&service);
             Ok(Command::RemoveService { id: service.id })
         };
         let (service_id, _) = manager.decide(name, choice).await?;
@@ -255,17 +216,50 @@ pub(super) fn create(
     Ok(Command::CreateService { id, spec, vips })
 }
 
+/// Looks up the image of an update if it needs one, and returns the manager that may make the update.
+async fn complete_update(
+    api: &Api,
+    request: &Request<UpdateServiceRequest>,
+    name: Option<&weft_model::Named>,
+) -> Result<(crate::Manager, complete::Completed), Status> {
+    let manager = api.manager()?;
+    let images = complete::Images::new(manager.clone(), origin_of(request).ok(), name);
+    let request = request.get_ref();
+    // The decision reports a missing service, by a state that is known to be current.
+    let completed = match resolve::service(&manager.view(), &request.service) {
+        Ok(service) => {
+            let mut wire = changes::service(&service.spec, request).map_err(|it| invalid(&it))?;
+            let lookup = request.lookup.clone().unwrap_or_default();
+            images.complete_service(&mut wire, lookup, Some(&service)).await?
+        }
+        Err(_) => complete::Completed::default(),
+    };
+    let origin = Origin::Written(request.deployed_with.iter().cloned().collect());
+    Ok((manager.allowing(completed.permission).with_specs_from(origin), completed))
+}
+
 pub(super) fn requested_update(
     state: &State,
     service: &Service,
     request: &UpdateServiceRequest,
     source: Source<'_>,
 ) -> Result<Command, Status> {
+    completed_update(state, service, request, &complete::Completed::default(), source)
+}
+
+fn completed_update(
+    state: &State,
+    service: &Service,
+    request: &UpdateServiceRequest,
+    completed: &complete::Completed,
+    source: Source<'_>,
+) -> Result<Command, Status> {
     if service.spec.container.one_off.is_some() {
         let (message, hint) = ("a one-off command cannot be changed", "end it, and run another");
         return Err(hinted(Code::FailedPrecondition, message, Some(hint)));
     }
-    let wire = changes::service(&service.spec, request).map_err(|error| invalid(&error))?;
+    let mut wire = changes::service(&service.spec, request).map_err(|error| invalid(&error))?;
+    completed.pin_image(&mut wire, &service.spec);
     let mut spec = parse_spec(state, &wire, source)?;
     if request.keep_limits && !spec.container.is_confined() {
         state.keep_confined(&mut spec);
@@ -297,7 +291,9 @@ pub(super) fn requested_update(
         false if interrupts_trial(service, &spec) => UpdateKind::Supersede,
         false => UpdateKind::Update,
     };
-    update(state, service, spec, expect, kind)
+    let vips = state.choose_vips(&spec, &service.vips).map_err(|error| refused(&error))?;
+    let spec = Arc::new(super::by_hand::recorded(state, &service.spec, spec));
+    Ok(Command::UpdateService { id: service.id, expect, spec, vips, kind })
 }
 
 /// Returns whether a spec leaves the last update as it is, and can be repeated in the spec before it.
@@ -326,28 +322,6 @@ fn resumes(service: &Service, spec: &ServiceSpec) -> bool {
         ..spec.clone()
     };
     service.is_paused() && repeated() == *present
-}
-
-/// Returns a warning for the rollback of a service whose last change was an automatic one.
-fn undone_rollback(service: &Service) -> Option<String> {
-    let states = [UpdateState::RollbackStarted, UpdateState::RollbackCompleted];
-    let status = service.update.as_ref().filter(|status| states.contains(&status.state))?;
-    // Only an automatic rollback has a cause.
-    let (_, cause) = status.message.split_once(": ")?;
-    let name = &service.spec.name;
-    Some(format!(
-        "{name} was rolled back already, so this returns to the release that has failed ({cause}); to undo it: weft service rollback {name}"
-    ))
-}
-
-/// Returns a warning for a rollback that undoes only a change that was made during an update.
-fn remaining_update(service: &Service) -> Option<String> {
-    let name = &service.spec.name;
-    service.before_adjustment.is_some().then(|| {
-        format!(
-            "{name} was changed during its update, and this undoes only that change; to undo the update, set the earlier values with weft service update"
-        )
-    })
 }
 
 /// Converts a service for the answer to a change.
@@ -388,16 +362,4 @@ fn prepare_ports(
     ingress::missing_network(state, spec, &mut SeededIds::new(rand::random()))
         .map(drop)
         .map_err(|error| refused(&error))
-}
-
-fn update(
-    state: &State,
-    service: &Service,
-    spec: ServiceSpec,
-    expect: Option<u64>,
-    kind: UpdateKind,
-) -> Result<Command, Status> {
-    let vips = state.choose_vips(&spec, &service.vips).map_err(|error| refused(&error))?;
-    let spec = super::by_hand::recorded(state, &service.spec, spec);
-    Ok(Command::UpdateService { id: service.id, expect, spec: Arc::new(spec), vips, kind })
 }

@@ -25,7 +25,8 @@ use weft_proto::{
         InspectClusterRequest, InspectClusterResponse, LeaveClusterRequest, LeaveClusterResponse,
         ListNetworksRequest, ListNetworksResponse, ListTasksRequest, ListTasksResponse,
         ProbeNodesRequest, ProbeNodesResponse, SecretSpec, SessionRequest, SessionResponse,
-        StoppedRequest, StoppedResponse, dispatcher_service_server::DispatcherService,
+        StartTaskRequest, StartTaskResponse, StoppedRequest, StoppedResponse,
+        dispatcher_service_server::DispatcherService,
     },
 };
 
@@ -111,6 +112,12 @@ impl DispatcherService for Api {
         let id = external::id_of(&request.get_ref().id)?;
         manager.core.write(vec![Command::DetachExternal { node, id }]).await?;
         Ok(Response::new(DetachForeignResponse {}))
+    }
+
+    async fn start_task(&self, request: Request<StartTaskRequest>) -> Answer<StartTaskResponse> {
+        let (manager, node) = (self.manager()?, calling_node(&request)?);
+        super::service_actions::start_task(&manager, node, &request.get_ref().id).await?;
+        Ok(Response::new(StartTaskResponse {}))
     }
 
     async fn probe_nodes(&self, request: Request<ProbeNodesRequest>) -> Answer<ProbeNodesResponse> {

@@ -8,6 +8,7 @@ mod life_cycle;
 mod obstacles;
 mod remove;
 mod rollback;
+mod routes;
 mod unknown_fields;
 mod wait;
 
@@ -15,17 +16,25 @@ use std::sync::Arc;
 
 use tonic::{Request, Response, Status};
 use weft_manager_controller::ids::IdSource;
-use weft_model::{Command, Proposal, State};
+use weft_model::{Command, Named, Proposal, State};
 use weft_proto::{
-    convert::status::refused,
+    convert::{details::with_subject, status::refused},
     v1::{self, StackAction, stack_service_server::StackService},
 };
 
+pub(super) use self::deploy::about;
 use super::{
     Answer, Api,
+    complete::Images,
+    guards,
     networks::{Allocated, with_allocations},
+    origin_of,
 };
-use crate::{manager::Manager, shared::named};
+use crate::{
+    admit::{self, Origin},
+    manager::Manager,
+    shared::named,
+};
 
 #[tonic::async_trait]
 impl StackService for Api {
@@ -33,20 +42,28 @@ impl StackService for Api {
         &self,
         request: Request<v1::DeployStackRequest>,
     ) -> Answer<v1::DeployStackResponse> {
-        let request = request.into_inner();
+        let name = named(request.get_ref())?;
+        let images = Images::new(self.manager()?, origin_of(&request).ok(), name.as_ref());
+        let mut request = request.into_inner();
         let networks: Vec<_> =
             request.networks.iter().map(|network| network.name.as_str()).collect();
         super::networks::refuse_local_names(&self.manager()?, &networks).await?;
-        let manager = self.manager()?.having_images(&request.image_configs);
+        let completed = images.complete_stack(&mut request).await?;
+        let in_file = request.services.iter().map(|spec| &spec.name).chain(&request.left_out);
+        let manager = self
+            .manager()?
+            .having_images(&request.image_configs)
+            .allowing(completed.permission)
+            .with_specs_from(Origin::Written(in_file.cloned().collect()));
         let began = manager.core.clock.now();
         let request = Arc::new(request);
         let answer = if request.plan {
-            decide(&manager, &request, &Allocated::trial()).await?
+            decide(&manager, name, &request, &Allocated::trial()).await?
         } else {
             let (own, shared) = (Manager::clone(&manager), Arc::clone(&request));
             let deploy = move |allocated: Arc<Allocated>| {
-                let (manager, request) = (own.clone(), Arc::clone(&shared));
-                async move { decide(&manager, &request, &allocated).await }
+                let (manager, name, request) = (own.clone(), name.clone(), Arc::clone(&shared));
+                async move { decide(&manager, name, &request, &allocated).await }
             };
             // No plugin is called for a user.
             let networks = if manager.grant().is_none() {
@@ -64,7 +81,7 @@ impl StackService for Api {
             Some(format!(
                 "node {}: {}",
                 node.description.hostname,
-                super::guards::unenforced(&manager, &present, node)?
+                guards::unenforced(&manager, &present, node)?
             ))
         }));
         let changes = answer.iter().flat_map(|(_, changes)| changes);
@@ -86,7 +103,19 @@ impl StackService for Api {
             let placed = obstacles::add(state.without_grant(), &mut changes);
             volume_nodes = obstacles::volume_nodes(&placed, &request.services);
         }
-        Ok(Response::new(v1::DeployStackResponse { changes, places, volume_nodes, wait }))
+        let notices = completed.notices;
+        Ok(Response::new(v1::DeployStackResponse { changes, places, volume_nodes, wait, notices }))
+    }
+
+    async fn complete(
+        &self,
+        request: Request<v1::DeployStackRequest>,
+    ) -> Answer<v1::CompleteStackResponse> {
+        let mut request = request.into_inner();
+        let completed =
+            Images::new(self.manager()?, None, None).complete_stack(&mut request).await?;
+        let (volumes, notices) = (completed.volumes, completed.notices);
+        Ok(Response::new(v1::CompleteStackResponse { request: Some(request), volumes, notices }))
     }
 
     type WaitStream = wait::Answers;
@@ -163,17 +192,19 @@ impl StackService for Api {
         request: Request<v1::RollbackStackRequest>,
     ) -> Answer<v1::RollbackStackResponse> {
         let request = request.into_inner();
+        let manager = self.manager()?.with_specs_from(Origin::History);
+        let restrictions =
+            guards::restrictions(&manager, request.keep_restrictions || request.refuse_if_opens);
         let choice = |state: &State, ids: &mut dyn IdSource| {
             let mut draft = Draft::new(state);
-            draft.broken = self.manager()?.core.broken_releases(state);
-            let mut answer = draft.roll_back(&request, ids, self.manager()?.core.clock.now())?;
-            if request.keep_restrictions || request.refuse_if_opens {
-                super::guards::refuse_openings(state, &draft.state)?;
-            }
-            answer.notices.extend(super::guards::notices(state, &draft.state));
+            draft.broken = manager.core.broken_releases(state);
+            let mut answer =
+                draft.roll_back(&request, restrictions, ids, manager.core.clock.now())?;
+            draft.judge(&manager, state, request.plan)?;
+            answer.notices.extend(guards::notices(state, &draft.state));
             Ok((if request.plan { Vec::new() } else { draft.commands }, answer))
         };
-        let answer = self.manager()?.decide_all(named(&request)?, choice).await?;
+        let answer = manager.decide_all(named(&request)?, choice).await?;
         Ok(Response::new(answer.unwrap_or_default()))
     }
 
@@ -191,8 +222,8 @@ impl StackService for Api {
             let mut draft = Draft::new(state);
             draft.adopt_hosts(stack)?;
             draft.remove(stack, |object| only.is_empty() || only.contains(&object.id))?;
-            if only.is_empty() && !state.stack_releases(stack).is_empty() {
-                draft.apply_silently(Command::ForgetReleases { stack: stack.clone() })?;
+            if only.is_empty() && state.stack_services(stack).next().is_some() {
+                draft.apply_silently(draft.record(state, stack, None))?;
             }
             draft.note_openings(state);
             Ok((draft.commands, answer(&draft.state, draft.changes)))
@@ -207,19 +238,22 @@ impl StackService for Api {
 /// Decides a deployment. Returns the new state and the changes, unless the request is repeated.
 async fn decide(
     manager: &Manager,
+    name: Option<Named>,
     request: &v1::DeployStackRequest,
     allocated: &Allocated,
 ) -> Result<Option<(State, Vec<v1::StackChange>)>, Status> {
     let choice = |state: &State, ids: &mut dyn IdSource| {
         let mut draft = Draft::new(state);
         draft.broken = manager.core.broken_releases(state);
-        draft.as_release(request, |draft| draft.deploy(request, ids, allocated))?;
-        draft.check_certificates(state, manager.core.clock.now())?;
+        let origin = &manager.consent().origin;
+        draft.as_release(request, |draft| draft.deploy(request, origin, ids, allocated))?;
+        draft.judge(manager, state, request.plan)?;
+        draft.note_certificates(manager.core.clock.now());
         draft.note_openings(state);
         let commands = if request.plan { Vec::new() } else { draft.commands };
         Ok((commands, (draft.state, draft.changes)))
     };
-    manager.decide_all(named(request)?, choice).await
+    manager.decide_all(name, choice).await
 }
 
 /// A copy of the state with the changes decided so far.
@@ -245,6 +279,15 @@ impl Draft {
         let id = self.apply_silently(command)?;
         self.changes.push(v1::StackChange { id, ..change });
         Ok(())
+    }
+
+    /// Runs the guards ahead of the write: a plan has none, and an error should name its object.
+    fn judge(&self, manager: &Manager, before: &State, is_plan: bool) -> Result<(), Status> {
+        let verdict = match is_plan {
+            true => guards::check_plan(manager, before, &self.state),
+            false => admit::judge(before, &self.state, manager.core.clock.now(), manager.consent()),
+        };
+        verdict.map_err(|refusal| with_subject(&admit::status_of(&refusal), refusal.subject))
     }
 
     /// Adds what the draft opens to the change of that service, or else to the last one that is made.

@@ -12,7 +12,7 @@ use tokio::{
     time::{Instant, sleep, sleep_until, timeout},
 };
 use weft_model::{
-    Assignments, Change, Command, Node, NodeId, Proposal, State, TunnelReport,
+    Assignments, Change, Command, Node, NodeId, State, TunnelReport,
     command::TaskReport,
     object::{NodeDescription, NodeState},
     spec::Role,
@@ -23,7 +23,13 @@ use super::{
     FromWorker, Hello, SessionEnd, Sessions, Start, ToWorker, Welcome, changes::Groups, pace::Pace,
     sessions::Registered, specs::Specs,
 };
-use crate::{clock::Clock, config::ManagerTimings, dispatcher::StateStore, store::ProposeError};
+use crate::{
+    admit::{Consent, admit_each},
+    clock::Clock,
+    config::ManagerTimings,
+    dispatcher::StateStore,
+    store::ProposeError,
+};
 
 const HELLO_WAIT: Duration = Duration::from_secs(10);
 /// Pause before a write is repeated, while the majority is late.
@@ -199,7 +205,8 @@ impl<L: StateStore> Session<'_, L> {
     /// The session reads no heartbeats during a write, so that time does not count against the node.
     async fn write(&self, commands: Vec<Command>) -> Result<(), SessionEnd> {
         let SessionHandler { state_store, clock, timings, .. } = self.handler;
-        let proposal = Proposal { request: None, now: clock.now(), commands, note: None };
+        let proposal = admit_each(&state_store.view(), commands, clock.now(), &Consent::AUTOMATIC)
+            .expect("no guard judges what a node reports");
         let mut written = pin!(async {
             let until = Instant::now() + timings.heartbeat;
             loop {

@@ -4,9 +4,12 @@
 use std::{future::Future, sync::Arc};
 
 use tokio::sync::watch;
-use weft_model::{Outcome, Proposal, State};
+use weft_model::{Outcome, State};
 
-use crate::store::{ProposeError, Store};
+use crate::{
+    admit::{Admitted, Store},
+    store::ProposeError,
+};
 
 /// A state that changes are written to.
 pub trait StateStore: Clone + Send + Sync + 'static {
@@ -19,11 +22,11 @@ pub trait StateStore: Clone + Send + Sync + 'static {
     /// Writes a change; returns its revision and outcome.
     fn propose(
         &self,
-        proposal: Proposal,
+        proposal: Admitted,
     ) -> impl Future<Output = Result<(u64, Outcome), ProposeError>> + Send;
 }
 
-impl StateStore for Store<State> {
+impl StateStore for Store {
     fn view(&self) -> Arc<State> {
         Self::view(self)
     }
@@ -32,7 +35,7 @@ impl StateStore for Store<State> {
         Self::watch(self)
     }
 
-    async fn propose(&self, proposal: Proposal) -> Result<(u64, Outcome), ProposeError> {
+    async fn propose(&self, proposal: Admitted) -> Result<(u64, Outcome), ProposeError> {
         Self::propose(self, proposal).await
     }
 }

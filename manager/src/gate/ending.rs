@@ -20,14 +20,8 @@ use http::{Request, Response};
 use http_body::{Body as HttpBody, Frame};
 use tonic::{Status, body::Body};
 
-use super::{
-    CallTarget, Credential, Holder, Rule, Shape, admit,
-    forward::{leader, trailers},
-    holdings::Holdings,
-};
+use super::{CallTarget, Credential, Rule, Shape, admit, forward::trailers, holdings::Holdings};
 use crate::{manager::Manager, shared::Core};
-
-const LEADER_CHECK: std::time::Duration = std::time::Duration::from_millis(500);
 
 /// Resolves to the reason when a stream must end.
 pub(super) type EndSignal = Shared<BoxFuture<'static, Status>>;
@@ -37,7 +31,7 @@ pub(super) fn with_end_signal(
     rule: &'static Rule,
     credential: &Credential,
     manager: Option<&Manager>,
-    demotion: Option<EndSignal>,
+    lapse: Option<EndSignal>,
     request: Request<Body>,
 ) -> (Request<Body>, Option<EndSignal>) {
     // An administrator's access to the node's own containers does not depend on the state.
@@ -46,15 +40,16 @@ pub(super) fn with_end_signal(
     let by_state = manager
         .filter(|_| rule.shape == Shape::Stream && (!of_node || of_cluster))
         .map(|manager| end_signal(Arc::clone(&manager.core), credential.clone(), rule));
-    let end_signal = match (by_state, demotion.filter(|_| rule.shape == Shape::Stream)) {
-        (Some(one), Some(other)) => {
-            select(one, other).map(|first| first.factor_first().0).boxed().shared()
-        }
-        (Some(signal), None) | (None, Some(signal)) => signal,
-        (None, None) => return (request, None),
+    let Some(end_signal) = first_of(by_state, lapse.filter(|_| rule.shape == Shape::Stream)) else {
+        return (request, None);
     };
     let of_request = end_signal.clone();
     (request.map(|body| ending_request(body, of_request)), Some(end_signal))
+}
+
+pub(super) fn first_of(one: Option<EndSignal>, other: Option<EndSignal>) -> Option<EndSignal> {
+    let first = |one, other| select(one, other).map(|it| it.factor_first().0).boxed().shared();
+    one.into_iter().chain(other).reduce(first)
 }
 
 /// Waits until `credential` no longer allows `rule`, or the manager shuts down.
@@ -63,7 +58,6 @@ fn end_signal(core: Arc<Core>, credential: Credential, rule: &'static Rule) -> E
         let cluster = core.cluster.to_string();
         let mut changes = core.restrictions.subscribe();
         let mut first = None;
-        let is_user = matches!(credential, Credential::Certificate { holder: Holder::User, .. });
         loop {
             // A state that lived across the wait would stay in memory, one for each stream.
             {
@@ -79,10 +73,6 @@ fn end_signal(core: Arc<Core>, credential: Credential, rule: &'static Rule) -> E
             }
             tokio::select! {
                 () = core.closing.cancelled() => return stopped(),
-                // A manager that is cut off would miss the removal of the user.
-                () = tokio::time::sleep(LEADER_CHECK), if is_user => if let Err(status) = leader(&core).await {
-                    return status;
-                },
                 changed = changes.changed() => if changed.is_err() {
                     return stopped();
                 },

@@ -2,6 +2,7 @@
 
 mod authorize;
 mod route;
+mod standing;
 
 use std::{
     sync::Arc,
@@ -19,9 +20,8 @@ use weft_proto::convert::{environment::HideEnvironment, team::Limited};
 use self::{authorize::sender_of, route::Own};
 use super::{
     CallTarget, Caller, ClusterFactsSource, Credential, Holder, KnownManagers, Users,
-    ending::{EndSignal, ending_response, with_end_signal},
+    ending::{EndSignal, ending_response, first_of, with_end_signal},
     expected,
-    forward::leader,
     person::{self, ACTOR, Call},
     reason::with_some_reason,
     rule_of, unlisted,
@@ -190,27 +190,28 @@ impl AuthorizationLayer {
         let subject = if is_read { person::subject(&mut request).await } else { String::new() };
         *call = recorded.map(|(log, user)| Call { log, user, rule, subject: subject.clone() });
         let demotion = self.check_manager(rule, &sender, manager).await.map_err(answer)?;
-        self.check_revocation(rule, &sender).await.map_err(answer)?;
+        let lapse = first_of(demotion, self.check_standing(rule, &sender).await.map_err(answer)?);
         if let Some(manager) = manager {
             unlisted::record(manager, &sender.origin.credential).await;
         }
         if is_user && sender.forwarder.is_none() && rule.place != CallTarget::Leader {
             let manager = manager.ok_or_else(|| answer((self.cluster_facts)().not_a_manager()))?;
-            // Without a leader, the state may lack the removal of the user.
-            leader(&manager.core).await.map_err(answer)?;
             if let Some(grant) = self.by_state(rule, &sender, manager).map_err(answer)?.grant() {
                 person::check_task(rule, grant, &manager.view(), &subject).map_err(answer)?;
                 sender.origin.limited = true;
             }
         }
         let Own { caller, request } =
-            self.route(rule, &sender, manager, demotion.as_ref(), request).await?;
+            self.route(rule, &sender, manager, lapse.as_ref(), request).await?;
         let (mut request, ending) =
-            with_end_signal(rule, &sender.origin.credential, manager, demotion, request);
+            with_end_signal(rule, &sender.origin.credential, manager, lapse, request);
         if sender.origin.limited {
             request.extensions_mut().insert(Limited);
         }
-        let actor = person.map(|name| Arc::new(Actor::new(name, caller.grant().cloned())));
+        let permissions = person::permissions(request.headers()).map_err(answer)?;
+        let actor = person.map(|name| {
+            Arc::new(Actor { permissions, ..Actor::new(name, caller.grant().cloned()) })
+        });
         // These answers come from nodes, and not from the user's view of the state.
         let is_from_node = rule.path.ends_with("/Logs") || rule.path.contains("TaskContainer");
         if matches!(caller, Caller::Reader(_)) || caller.grant().is_some() && is_from_node {

@@ -1,6 +1,6 @@
 //! The calls of people and their programs: who acts, on which task, and what the record gets.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream};
 use http::{HeaderMap, Request};
@@ -10,10 +10,10 @@ use weft_model::{
     Rejected, State, stack,
     team::{Deed, Grant},
 };
-use weft_proto::convert::{status::refused, team};
+use weft_proto::convert::{access, status::refused, team};
 
 use super::{CallTarget, Caller, Credential, Holder, Origin, Rule, Users};
-use crate::{audit::AuditLog, resolve, shared::Actor};
+use crate::{admit::Permission, audit::AuditLog, resolve, shared::Actor};
 
 /// The largest message of gRPC.
 const MESSAGE_MAX: usize = 4 << 20;
@@ -23,7 +23,8 @@ const FIRST_MESSAGE: Duration = Duration::from_secs(10);
 /// Methods of the leader that change nothing, but hand out keys.
 const REVEALING: [&str; 3] = ["Backup", "JoinToken", "UnlockKey"];
 /// Methods for administrators that only look, or that are a step of a recorded one.
-const UNRECORDED: [&str; 14] = [
+const UNRECORDED: [&str; 15] = [
+    "Complete",
     "Resolve",
     "ListVolumes",
     "List",
@@ -133,7 +134,7 @@ impl Call {
         let stack = state.and_then(|state| match (&task, &service) {
             (Some(task), _) => state.stack_of(task),
             (None, Some(service)) => stack::name(&service.spec.labels),
-            (None, None) => Some(&*self.subject).filter(|it| !state.stack_releases(it).is_empty()),
+            (None, None) => Some(&*self.subject).filter(|it| !state.stack_history(it).is_empty()),
         });
         let (action, stack) =
             (format!("{kind} {verb}").to_lowercase(), stack.unwrap_or_default().to_owned());
@@ -222,4 +223,21 @@ fn check_ids(grant: &Grant, state: &State, ids: &str) -> Result<(), Status> {
     }
     let what = "see the figures of nodes and other stacks".to_owned();
     Err(refused(&Rejected::NotGranted { what, hint: "only an administrator may".to_owned() }))
+}
+
+/// Reads what a call asks for explicitly.
+pub(super) fn permissions(headers: &HeaderMap) -> Result<BTreeSet<Permission>, Status> {
+    let lists = headers.get_all(access::ALLOW).iter().map(|list| list.to_str().unwrap_or("?"));
+    let words = lists.flat_map(|list| list.split(',')).map(str::trim).filter(|it| !it.is_empty());
+    let permission = |word| match word {
+        access::OPEN_ACCESS => Ok(Permission::OpenAccess),
+        access::OVERWRITE_SECRETS => Ok(Permission::OverwriteSecrets),
+        _ => Err(Status::invalid_argument(format!(
+            "{}: expected {} or {}",
+            access::ALLOW,
+            access::OPEN_ACCESS,
+            access::OVERWRITE_SECRETS
+        ))),
+    };
+    words.map(permission).collect()
 }

@@ -235,6 +235,7 @@ pub const RULES: &[Rule] = &[
     call("/weft.v1.ServiceService/Remove", Callers::API, Leader).open(With(Deploy)),
     stream("/weft.v1.ServiceService/Logs", Callers::READ, Leader).open(With(Read)),
     call("/weft.v1.StackService/Deploy", Callers::API, Leader).open(With(Deploy)),
+    call("/weft.v1.StackService/Complete", Callers::API, Manager).open(With(Deploy)),
     stream("/weft.v1.StackService/Wait", Callers::READ, Leader).open(With(Read)),
     call("/weft.v1.StackService/History", Callers::READ, Leader).open(With(Read)),
     call("/weft.v1.StackService/Rollback", Callers::API, Leader).open(With(Deploy)),
@@ -375,6 +376,7 @@ pub const RULES: &[Rule] = &[
     call("/weft.v1.DispatcherService/AttachForeign", Callers::NODE, Leader),
     call("/weft.v1.DispatcherService/ForeignReady", Callers::NODE, Leader),
     call("/weft.v1.DispatcherService/DetachForeign", Callers::NODE, Leader),
+    call("/weft.v1.DispatcherService/StartTask", Callers::NODE, Leader),
     // Managers store all secrets anyway; a worker gets only those of its tasks.
     call("/weft.v1.DispatcherService/ReadSecret", Callers::MANAGER, Leader),
     // Probes work without a leader.

@@ -5,13 +5,10 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 use tracing::warn;
 use weft_manager_controller as controller;
-use weft_model::{Command, Proposal, Time, team::Note};
+use weft_model::{Command, Time};
 
 use super::RETRY;
-use crate::{
-    shared::{Actor, Core},
-    store::ProposeError,
-};
+use crate::{shared::Core, store::ProposeError};
 
 /// Maximum time between two runs, in case a wake-up time was computed wrongly.
 pub(super) const RESYNC: Duration = Duration::from_secs(30);
@@ -76,13 +73,14 @@ impl Planner {
 pub(super) async fn write(core: &Core, now: Time, commands: Vec<Command>) -> bool {
     let mut parts = vec![commands];
     while let Some(commands) = parts.pop() {
-        let proposal = Proposal {
-            request: None,
-            now,
-            commands: commands.clone(),
-            note: note_of_rollbacks(core, &commands),
+        // The controllers have asked the guards, so only another change can have come between.
+        let Ok(admitted) = core.admit_own(commands.clone(), now).inspect_err(|status| {
+            warn!(reason = status.message(), "a guard has refused the controllers' commands");
+        }) else {
+            tokio::time::sleep(RETRY).await;
+            return false;
         };
-        match core.store.propose(proposal).await {
+        match core.store.propose(admitted).await {
             Ok((_, outcome)) => {
                 // A refused command was overtaken by another change; the next run decides again.
                 let refused = outcome.results.iter().filter_map(|result| result.as_ref().err());
@@ -102,22 +100,4 @@ pub(super) async fn write(core: &Core, now: Time, commands: Vec<Command>) -> boo
         }
     }
     true
-}
-
-/// Returns the record of the automatic rollbacks among the commands, if they open access.
-fn note_of_rollbacks(core: &Core, commands: &[Command]) -> Option<Arc<Note>> {
-    let commands = Vec::from_iter(
-        commands.iter().filter(|command| matches!(command, Command::UpdateService { .. })).cloned(),
-    );
-    commands.first()?;
-    let state = core.store.view();
-    let proposal = Proposal { request: None, now: state.now(), commands, note: None };
-    let (next, _) = state.attempt(&proposal).ok()?;
-    weft_model::access::openings(&state, &next).first()?;
-    Actor::note(
-        Some(&Actor::new("(automatic)".to_owned(), None)),
-        &state,
-        &next,
-        &proposal.commands,
-    )
 }

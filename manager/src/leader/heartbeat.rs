@@ -7,7 +7,7 @@ use std::{
 
 use tokio::time::{Instant, sleep_until};
 use tracing::warn;
-use weft_model::{Command, NodeId, Proposal};
+use weft_model::{Command, NodeId};
 
 use super::RETRY;
 use crate::{dispatcher::liveness::Liveness, shared::Core};
@@ -59,8 +59,9 @@ fn note_contacts(core: &Core, heard: &BTreeMap<NodeId, Instant>, stopped: &BTree
 }
 
 async fn write(core: &Core, commands: Vec<Command>) {
-    let proposal = Proposal { request: None, now: core.clock.now(), commands, note: None };
-    if let Err(error) = core.store.propose(proposal).await {
+    let admitted = core.admit_own(commands, core.clock.now());
+    let admitted = admitted.expect("no guard judges the state of a node");
+    if let Err(error) = core.store.propose(admitted).await {
         warn!(%error, "failed to write the nodes' states");
         tokio::time::sleep(RETRY).await;
     }

@@ -65,7 +65,7 @@ fn stays(node: &Node) -> bool {
 fn unregistered(state: &State) -> BTreeSet<&str> {
     let specs = state.services().flat_map(|service| service.previous.iter().chain([&service.spec]));
     let pins =
-        state.released_specs().chain(specs).filter_map(|spec| spec.container.image_pin.as_ref());
+        state.restorable_specs().chain(specs).filter_map(|spec| spec.container.image_pin.as_ref());
     pins.filter(|pin| pin.digest.is_empty())
         .flat_map(|pin| pin.platforms.values())
         .map(String::as_str)

@@ -122,16 +122,20 @@ async fn assign(core: &Core, service: ServiceId) -> Result<(), Status> {
         let decide = |granted: Granted| async move {
             let addresses = granted.get(&network).cloned().unwrap_or_default();
             let command = Command::SetVip { service, network, addresses };
-            core.decide(None, None, &mut |_, _| Ok(command.clone())).await.map(drop)
+            core.decide(crate::shared::OnBehalf::OF_CLUSTER, None, &mut |_, _| Ok(command.clone()))
+                .await
+                .map(drop)
         };
         core.with_addresses(&[network], &[], decide).await?;
     }
     for task in waiting_of(&state, service) {
         let networks: Vec<_> = task.networks.iter().map(|usage| usage.network).collect();
         let decide = |granted: Granted| async move {
-            core.decide(None, None, &mut |state, ids| attach(state, &task, &granted, ids))
-                .await
-                .map(drop)
+            core.decide(crate::shared::OnBehalf::OF_CLUSTER, None, &mut |state, ids| {
+                attach(state, &task, &granted, ids)
+            })
+            .await
+            .map(drop)
         };
         core.with_addresses(&networks, &[], decide).await?;
     }

@@ -10,7 +10,7 @@ use tokio_util::task::AbortOnDropHandle;
 use weft_manager_controller::{clearance::Clearances, ids::IdSource, update};
 use weft_model::{Service, ServiceId, State};
 
-use crate::shared::Core;
+use crate::shared::{Core, OnBehalf};
 
 const INTERVAL: Duration = Duration::from_millis(500);
 /// Shortest time between two searches for releases.
@@ -75,7 +75,7 @@ async fn reject(core: &Core, judged: &Service, cause: &str) {
             service.map(|service| update::reject(state, core.clock.now(), &service, cause));
         Ok((commands.unwrap_or_default(), ()))
     };
-    if let Err(error) = core.decide_all(None, None, choice).await {
+    if let Err(error) = core.decide_all(OnBehalf::OF_CLUSTER, None, choice).await {
         tracing::warn!(service = judged.spec.name, %error, "failed to take back a release");
     }
 }

@@ -23,5 +23,6 @@ pub fn new_cluster(id: ClusterId, authority: &Authority, spec: ClusterSpec, now:
         former_roots: Vec::new(),
         founded: weft_model::schema::LEVEL,
         former_backups: Default::default(),
+        backup_key_is_saved: false,
     }
 }

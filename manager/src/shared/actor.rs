@@ -1,36 +1,36 @@
 //! The person for whom a handler works.
 
-use std::{mem::discriminant, sync::Arc};
+use std::{collections::BTreeSet, mem::discriminant, sync::Arc};
 
 use tonic::{Code, Status};
 use weft_manager_controller::ids::{IdSource, SeededIds};
 use weft_model::{
-    Command, Digest, Named, Proposal, State,
+    Command, Digest, Named, State,
     access::{self, Guard},
     team::{Deed, Grant, Note, Right},
 };
 use weft_proto::{
-    convert::{
-        details,
-        status::{hinted, refused},
-    },
+    convert::{details, status::hinted},
     v1,
 };
 
 use super::named::digest;
+use crate::admit::{Admitted, Permission};
 
 #[derive(Clone)]
 pub(crate) struct Actor {
     pub name: String,
     /// `None` for an administrator.
     pub grant: Option<Arc<Grant>>,
+    /// What the call asks for in its metadata.
+    pub permissions: BTreeSet<Permission>,
     /// What the last decision of the call has opened and closed. The gate adds it to the answer.
     pub access: Arc<arc_swap::ArcSwapOption<v1::AccessChange>>,
 }
 
 impl Actor {
     pub(crate) fn new(name: String, grant: Option<Arc<Grant>>) -> Self {
-        Self { name, grant, access: Arc::default() }
+        Self { name, grant, permissions: BTreeSet::new(), access: Arc::default() }
     }
 
     /// Describes the commands that lead from one state to the next, for the audit record and the caller.
@@ -90,23 +90,15 @@ pub(super) fn choose_within(
     grant: &Arc<Grant>,
     state: &State,
     ids: &mut dyn IdSource,
-    choose: Choose<'_, Vec<Command>>,
-) -> Result<Vec<Command>, Status> {
+    decide: Choose<'_, (Admitted, State)>,
+) -> Result<(Admitted, State), Status> {
     let seed = ids.bytes();
-    let mut on = |state: State| {
-        let proposal = Proposal {
-            commands: choose(&state, &mut SeededIds::new(seed))?,
-            ..Proposal::default()
-        };
-        if !proposal.commands.is_empty() {
-            state.attempt(&proposal).map_err(|error| refused(&error))?;
-        }
-        Ok::<_, Status>(proposal.commands)
-    };
-    let (whole, seen) = (on(state.under(grant)), on(state.seen_by(grant))?);
+    let mut on = |state: State| decide(&state, &mut SeededIds::new(seed));
+    let (whole, (seen, _)) = (on(state.under(grant)), on(state.seen_by(grant))?);
+    let kinds = |admitted: &Admitted| Vec::from_iter(admitted.commands().iter().map(discriminant));
     let subject = match whole {
-        Ok(commands) if commands.iter().map(discriminant).eq(seen.iter().map(discriminant)) => {
-            return Ok(commands);
+        Ok((admitted, next)) if kinds(&admitted) == kinds(&seen) => {
+            return Ok((admitted, next.without_grant()));
         }
         // The refusals of a grant name only what the user has sent.
         Err(status) if status.code() == Code::PermissionDenied => return Err(status),

@@ -8,27 +8,30 @@ use std::collections::BTreeSet;
 
 use tonic::Status;
 use weft_manager_controller::ids::IdSource;
-use weft_model::{Command, Named, Proposal, State};
+use weft_model::{Command, Named, State};
 
 use super::actor::Actor;
 use super::{
-    Core,
+    Core, OnBehalf,
     claims::{Claim, Resource},
     write_failed,
 };
-use crate::store::ProposeError;
+use crate::{
+    admit::{Admitted, admit},
+    store::ProposeError,
+};
 
 impl Core {
     /// Writes the command of `choose` and returns the ID of its object. Returns `None` if nothing
     /// has changed and the write must be decided under the exclusive lock.
     pub(super) async fn decide_in_parallel(
         &self,
-        actor: Option<&Actor>,
+        behalf: OnBehalf<'_>,
         name: Option<Named>,
         choose: impl FnOnce(&State, &mut dyn IdSource) -> Result<Command, Status>,
     ) -> Result<Option<String>, Status> {
         let _shared = super::decide::in_turn(self.deciding.read()).await?;
-        let Some((proposal, _claim)) = self.claim(actor, name, choose) else { return Ok(None) };
+        let Some((proposal, _claim)) = self.claim(behalf, name, choose) else { return Ok(None) };
         match self.store.propose(proposal).await {
             Ok((_, outcome)) => Ok(outcome.into_result().ok().map(|applied| applied.id)),
             // The lease has expired, and a read barrier may renew it.
@@ -39,10 +42,10 @@ impl Core {
 
     fn claim(
         &self,
-        actor: Option<&Actor>,
+        OnBehalf { actor, consent }: OnBehalf<'_>,
         request: Option<Named>,
         choose: impl FnOnce(&State, &mut dyn IdSource) -> Result<Command, Status>,
-    ) -> Option<(Proposal, Claim<'_>)> {
+    ) -> Option<(Admitted, Claim<'_>)> {
         // Locked before the state is read: a write is either in the state or still holds its claim.
         let mut claims = self.in_flight.lock();
         let state = self.store.view();
@@ -51,30 +54,28 @@ impl Core {
             return None;
         }
         let command = self.with_ids(|ids| choose(&state, ids)).ok()?;
-        let resources = resources(&command).filter(|wanted| wanted.is_disjoint(&claims.held))?;
+        let resources =
+            resources(&state, &command).filter(|wanted| wanted.is_disjoint(&claims.held))?;
         claims.held.extend(&resources);
         drop(claims);
         let claim = Claim(&self.in_flight, resources);
-        let proposal =
-            Proposal { request: None, now: self.clock.now(), commands: vec![command], note: None };
-        let (next, _) = state.attempt(&proposal).ok()?;
-        Some((
-            Proposal {
-                request,
-                note: Actor::note(actor, &state, &next, &proposal.commands),
-                ..proposal
-            },
-            claim,
-        ))
+        let (admitted, next) = admit(&state, vec![command], self.clock.now(), consent).ok()?;
+        let note = Actor::note(actor, &state, &next, admitted.commands());
+        Some((admitted.signed(request, note), claim))
     }
 }
 
 /// Returns what a command changes or allocates, if `State::apply` detects all its other conflicts.
-fn resources(command: &Command) -> Option<BTreeSet<Resource>> {
+fn resources(state: &State, command: &Command) -> Option<BTreeSet<Resource>> {
     match command {
-        // Only the decision looks for other writers of a volume.
+        // The guards compare the volumes and routes of a service with those of others.
         Command::CreateService { spec, .. } | Command::UpdateService { spec, .. }
-            if !spec.container.mounts.is_empty() =>
+            if !spec.container.mounts.is_empty() || !spec.routes.is_empty() =>
+        {
+            None
+        }
+        Command::UpdateService { id, .. } | Command::RemoveService { id }
+            if state.service(*id).is_some_and(|service| !service.spec.routes.is_empty()) =>
         {
             None
         }

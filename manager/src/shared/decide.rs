@@ -4,11 +4,25 @@ use std::{sync::Arc, time::Duration};
 
 use tonic::{Code, Status};
 use weft_manager_controller::ids::IdSource;
-use weft_model::{Command, Named, Outcome, Proposal, State};
+use weft_model::{Command, Named, Outcome, Proposal, State, Time};
 use weft_proto::convert::status::{RETRY, hinted, refused};
 
 use super::actor::{Actor, Choose, choose_within};
 use super::{Core, read_failed, write_failed};
+use crate::admit::{Admitted, Consent, admit, admit_each, status_of};
+
+/// For whom a decision is made.
+#[derive(Clone, Copy)]
+pub(crate) struct OnBehalf<'a> {
+    pub actor: Option<&'a Actor>,
+    pub consent: &'a Consent,
+}
+
+impl OnBehalf<'static> {
+    pub(crate) const OF_CLUSTER: Self = Self { actor: None, consent: &AUTOMATIC };
+}
+
+static AUTOMATIC: Consent = Consent::AUTOMATIC;
 
 /// Maximum number of attempts if another write took what was chosen.
 const CHOICES_MAX: usize = 4;
@@ -23,23 +37,23 @@ impl Core {
 
     pub(crate) async fn decide(
         &self,
-        actor: Option<&Actor>,
+        behalf: OnBehalf<'_>,
         name: Option<Named>,
         choose: Choose<'_, Command>,
     ) -> Result<(String, Arc<State>), Status> {
-        if actor.is_none_or(|it| it.grant.is_none())
-            && let Some(id) = self.decide_in_parallel(actor, name.clone(), &mut *choose).await?
+        if behalf.actor.is_none_or(|it| it.grant.is_none())
+            && let Some(id) = self.decide_in_parallel(behalf, name.clone(), &mut *choose).await?
         {
             return Ok((id, self.store.view()));
         }
-        self.decide_exclusively(actor, name, &mut |state, ids| Ok(vec![choose(state, ids)?])).await
+        self.decide_exclusively(behalf, name, &mut |state, ids| Ok(vec![choose(state, ids)?])).await
     }
 
     /// Lets `choose` decide on commands that are applied all or not at all, and on an answer.
     /// Returns no answer for a repeated request.
     pub(crate) async fn decide_all<T: Send>(
         &self,
-        actor: Option<&Actor>,
+        behalf: OnBehalf<'_>,
         name: Option<Named>,
         mut choose: impl FnMut(&State, &mut dyn IdSource) -> Result<(Vec<Command>, T), Status> + Send,
     ) -> Result<Option<T>, Status> {
@@ -52,13 +66,13 @@ impl Core {
             }
             Ok(commands)
         };
-        self.decide_exclusively(actor, name, &mut transaction).await?;
+        self.decide_exclusively(behalf, name, &mut transaction).await?;
         Ok(answer)
     }
 
     async fn decide_exclusively(
         &self,
-        actor: Option<&Actor>,
+        OnBehalf { actor, consent }: OnBehalf<'_>,
         mut name: Option<Named>,
         choose: Choose<'_, Vec<Command>>,
     ) -> Result<(String, Arc<State>), Status> {
@@ -73,20 +87,21 @@ impl Core {
                 let applied = outcome.into_result().map_err(|error| refused(&error))?;
                 return Ok((applied.id, state));
             }
-            let commands = self.with_ids(|ids| match actor.and_then(|it| it.grant.as_ref()) {
-                Some(grant) => choose_within(grant, &state, ids, choose),
-                None => choose(&state, ids),
-            })?;
-            if commands.is_empty() {
+            let now = self.clock.now();
+            let mut decide = |state: &State, ids: &mut dyn IdSource| {
+                admit(state, choose(state, ids)?, now, consent).map_err(|it| status_of(&it))
+            };
+            let (admitted, next) =
+                self.with_ids(|ids| match actor.and_then(|it| it.grant.as_ref()) {
+                    Some(grant) => choose_within(grant, &state, ids, &mut decide),
+                    None => decide(&state, ids),
+                })?;
+            if admitted.commands().is_empty() {
                 return Ok((String::new(), state));
             }
-            let now = self.clock.now();
-            let mut proposal = Proposal { request: name.clone(), now, note: None, commands };
-            // Do not log what the state refuses already.
-            let (next, _) = state.attempt(&proposal).map_err(|error| refused(&error))?;
-            proposal.note = Actor::note(actor, &state, &next, &proposal.commands);
+            let note = Actor::note(actor, &state, &next, admitted.commands());
             drop(next);
-            match self.propose(proposal).await?.into_result() {
+            match self.propose(admitted.signed(name.clone(), note)).await?.into_result() {
                 Ok(applied) => return Ok((applied.id, self.store.view())),
                 Err(rejected) => last = Some(rejected),
             }
@@ -99,7 +114,7 @@ impl Core {
     /// outcome of each, and the state that they were based on.
     pub(crate) async fn decide_each(
         &self,
-        actor: Option<&Actor>,
+        OnBehalf { actor, consent }: OnBehalf<'_>,
         name: Option<Named>,
         choose: impl FnOnce(&State) -> Vec<Command>,
     ) -> Result<(Outcome, Arc<State>), Status> {
@@ -115,21 +130,27 @@ impl Core {
         if commands.is_empty() {
             return Ok((Outcome::default(), state));
         }
-        let mut proposal = Proposal { request: name, now: self.clock.now(), note: None, commands };
+        let admitted =
+            admit_each(&state, commands, self.clock.now(), consent).map_err(|it| status_of(&it))?;
         let mut next = State::clone(&state);
-        next.apply(state.revision() + 1, &proposal);
-        proposal.note = Actor::note(actor, &state, &next, &proposal.commands);
-        Ok((self.propose(proposal).await?, state))
+        next.apply_part(state.revision() + 1, &Proposal::from(admitted.clone()));
+        let note = Actor::note(actor, &state, &next, admitted.commands());
+        Ok((self.propose(admitted.signed(name, note)).await?, state))
     }
 
     /// Writes commands that need no decision and have no request ID.
     pub(crate) async fn write(&self, commands: Vec<Command>) -> Result<(), Status> {
-        let proposal = Proposal { request: None, now: self.clock.now(), commands, note: None };
-        self.propose(proposal).await?.into_result().map(drop).map_err(|error| refused(&error))
+        let admitted = self.admit_own(commands, self.clock.now())?;
+        self.propose(admitted).await?.into_result().map(drop).map_err(|error| refused(&error))
     }
 
-    async fn propose(&self, proposal: Proposal) -> Result<Outcome, Status> {
-        Ok(self.store.propose(proposal).await.map_err(|error| write_failed(&error))?.1)
+    /// Admits commands that nobody has asked for.
+    pub(crate) fn admit_own(&self, commands: Vec<Command>, now: Time) -> Result<Admitted, Status> {
+        admit_each(&self.store.view(), commands, now, &AUTOMATIC).map_err(|it| status_of(&it))
+    }
+
+    async fn propose(&self, admitted: Admitted) -> Result<Outcome, Status> {
+        Ok(self.store.propose(admitted).await.map_err(|error| write_failed(&error))?.1)
     }
 }
 

@@ -4,16 +4,17 @@
 use std::sync::Arc;
 
 use tokio::sync::mpsc;
-use weft_model::{NodeId, State};
+use weft_model::NodeId;
 
 use super::Core;
 use crate::{
+    admit::Store,
     dispatcher::{FromWorker, SessionEnd, SessionHandler, ToWorker},
-    store::{Leadership, Store},
+    store::Leadership,
 };
 
 impl Core {
-    pub(crate) fn handler(&self) -> SessionHandler<Store<State>> {
+    pub(crate) fn handler(&self) -> SessionHandler<Store> {
         let clock = Arc::clone(&self.clock);
         SessionHandler::new(self.store.clone(), self.sessions.clone(), clock, self.timings)
     }

@@ -1,6 +1,7 @@
 //! The handle to a store.
 
 use std::fmt;
+use std::marker::PhantomData;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -30,19 +31,25 @@ const LEASE_POLL: Duration = Duration::from_millis(25);
 const CONCURRENT_ON_FULL_DISK: usize = 8;
 
 /// A replicated store. All clones share it; it stops when the last one is dropped, and cleanly with
-/// [`Store::shutdown`].
-#[derive(Clone)]
-pub struct Store<M: Machine = weft_model::State> {
+/// [`Store::shutdown`]. It takes changes only as the type `P`, which may prove that they were checked.
+pub struct Store<M: Machine = weft_model::State, P = <M as Machine>::Proposal> {
     pub(crate) node: Arc<RaftNode<M>>,
+    takes: PhantomData<fn(P)>,
 }
 
-impl<M: Machine> fmt::Debug for Store<M> {
+impl<M: Machine, P> Clone for Store<M, P> {
+    fn clone(&self) -> Self {
+        Self { node: Arc::clone(&self.node), takes: PhantomData }
+    }
+}
+
+impl<M: Machine, P> fmt::Debug for Store<M, P> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Store").field("boot", &self.boot()).finish_non_exhaustive()
     }
 }
 
-impl<M: Machine> Store<M> {
+impl<M: Machine, P> Store<M, P> {
     /// Opens the store in `config.dir`, or creates it. A new store belongs to no cluster: the first
     /// one is [`Store::initialize`]d, the others are added by the leader.
     ///
@@ -70,7 +77,8 @@ impl<M: Machine> Store<M> {
         transport: T,
         migrations: Migrations<M>,
     ) -> Result<Self, OpenError> {
-        Ok(Store { node: Arc::new(RaftNode::open(config, backend, transport, migrations).await?) })
+        let node = Arc::new(RaftNode::open(config, backend, transport, migrations).await?);
+        Ok(Self { node, takes: PhantomData })
     }
 
     /// Returns the state as last applied here. Never waits; the state may be behind the leader's.
@@ -130,7 +138,11 @@ impl<M: Machine> Store<M> {
     ///
     /// # Errors
     /// [`ProposeError`]; its variants document whether the command may still take effect.
-    pub async fn propose(&self, proposal: M::Proposal) -> Result<(u64, M::Outcome), ProposeError> {
+    pub async fn propose(&self, proposal: P) -> Result<(u64, M::Outcome), ProposeError>
+    where
+        P: Into<M::Proposal>,
+    {
+        let proposal = proposal.into();
         let [asked, failed] = &self.node.proposed;
         asked.fetch_add(1, Ordering::Relaxed);
         let result = self.prepare_and_write(&proposal).await;

@@ -20,7 +20,7 @@ const SILENT_AFTER: u32 = 3;
 type Changed =
     Result<ClientWriteResponse<TypeConfig>, RaftError<TypeConfig, ClientWriteError<TypeConfig>>>;
 
-impl<M: Machine> Store<M> {
+impl<M: Machine, P> Store<M, P> {
     /// Makes this store the first and only member of a new cluster; others reach it at `address`.
     ///
     /// # Errors

@@ -32,7 +32,7 @@ use crate::{Backend, Machine, OpenError, RecoverError, Store, StoreConfig};
 /// have seen later revisions than the backup's.
 const REVISIONS_SKIPPED: u64 = 1 << 32;
 
-impl<M: Machine> Store<M> {
+impl<M: Machine, P> Store<M, P> {
     /// Makes a closed store the only member of a new cluster, after the majority of the old one is
     /// lost for good. Everything in its log counts as committed, even entries that never were;
     /// entries that only the lost managers had are gone. `config.cluster_id` must differ from the

@@ -6,7 +6,7 @@ use openraft::{EntryPayload, RaftLogReader as _};
 
 use crate::{Machine, Store, log::invalid};
 
-impl<M: Machine> Store<M> {
+impl<M: Machine, P> Store<M, P> {
     /// Returns the state after the proposal that follows the entry at `index`, whose result is `state`.
     /// There is none if that proposal is not applied yet, or no longer in the log.
     ///

@@ -12,6 +12,7 @@ use tokio::{
     task::JoinHandle,
     time::{Instant, timeout},
 };
+use weft_manager::admit::Admitted;
 use weft_manager::{
     ManagerTimings,
     ca::Authority,
@@ -98,9 +99,9 @@ impl StateStore for PlainStore {
         self.revision.subscribe()
     }
 
-    async fn propose(&self, proposal: Proposal) -> Result<(u64, Outcome), ProposeError> {
+    async fn propose(&self, admitted: Admitted) -> Result<(u64, Outcome), ProposeError> {
         let _disk = self.disk.lock().await;
-        let outcome = self.apply(&proposal);
+        let outcome = self.apply(&admitted.into());
         Ok((self.view().revision(), outcome))
     }
 }

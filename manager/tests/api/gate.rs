@@ -26,7 +26,7 @@ use weft_manager::{
     },
 };
 use weft_model::{
-    AttachmentId, Command, NetworkId, NodeId, Proposal, State, Subnet, Time,
+    AttachmentId, Command, NetworkId, NodeId, State, Subnet, Time,
     command::{Force, NewExternalAttachment, NewNode},
     object::{ClientCertificate, ClientRole, NodeState, Secret},
     spec::{NetworkSpec, NodeSpec, Role},

@@ -17,6 +17,7 @@ use weft_identity::{
     AcceptLimits, HostPort, Identity, LiveIdentity, NodeKey, bind_unix, serve, unix_channel,
     unix_incoming,
 };
+use weft_manager::admit::{Consent, admit_each};
 use weft_manager::{
     Manager, ManagerConfig, ManagerSlot,
     api::add_services,
@@ -26,7 +27,7 @@ use weft_manager::{
     manager::new_cluster,
 };
 use weft_model::{
-    Assignments, ClusterId, Command, NodeId, Proposal, TaskId, TaskState,
+    Assignments, ClusterId, Command, NodeId, TaskId, TaskState,
     command::{NewNode, TaskReport},
     object::{ClusterSpec, NodeDescription},
     spec::{NodeSpec, Role},
@@ -485,9 +486,9 @@ impl Node {
 
     /// Writes a command to the store, past the API.
     pub async fn write(&self, command: Command) {
-        let proposal =
-            Proposal { request: None, now: SystemClock.now(), commands: vec![command], note: None };
-        self.manager().store().propose(proposal).await.unwrap().1.into_result().unwrap();
+        let (view, now) = (self.manager().view(), SystemClock.now());
+        let admitted = admit_each(&view, vec![command], now, &Consent::default()).unwrap();
+        self.manager().store().propose(admitted).await.unwrap().1.into_result().unwrap();
     }
 
     /// Connects to this node with the certificate of an API client.

@@ -61,11 +61,11 @@ fn failed(what: impl Into<String>) -> impl FnOnce(io::Error) -> RunError {
 /// Runs the engine of a run directory until it is told to stop or receives SIGTERM or SIGINT. It
 /// does nothing until it is configured.
 pub fn run(run_dir: &Path) -> Result<(), RunError> {
-    run_after(run_dir, || {})
+    run_after(run_dir, || Ok(()))
 }
 
 /// Calls `opened` when it has its files, and no second thread yet.
-fn run_after(run_dir: &Path, opened: impl FnOnce()) -> Result<(), RunError> {
+fn run_after(run_dir: &Path, opened: impl FnOnce() -> io::Result<()>) -> Result<(), RunError> {
     let (sender, ended) = mpsc::channel();
     // Before the first thread is started, so that all threads block the signals and only the one
     // below receives them.
@@ -74,7 +74,7 @@ fn run_after(run_dir: &Path, opened: impl FnOnce()) -> Result<(), RunError> {
     let _lock = lock_directory(run_dir)?;
     let path = run_dir.join(SOCKET);
     let listener = listen(&path)?;
-    opened();
+    opened().map_err(failed("confine the process"))?;
     let engine = Engine::new().map_err(failed("start the engine"))?;
     let engine = Arc::new(Mutex::new(engine));
     let on_signal = sender.clone();

@@ -1,4 +1,4 @@
-//! The header with which any answer tells what its call has opened and closed.
+//! The headers with which any call may ask for an opening, and its answer tells what it has opened and closed.
 
 use prost::Message as _;
 use tonic::{
@@ -7,6 +7,11 @@ use tonic::{
 };
 
 use crate::v1::AccessChange;
+
+/// Metadata entry with what a call asks for explicitly: these words, separated by commas.
+pub const ALLOW: &str = "weft-allow";
+pub const OPEN_ACCESS: &str = "open-access";
+pub const OVERWRITE_SECRETS: &str = "overwrite-secrets";
 
 const HEADER: &str = "weft-access-bin";
 /// Some libraries refuse more than 8 KiB of headers.

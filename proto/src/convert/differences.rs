@@ -10,6 +10,10 @@ use crate::v1::{self, plan_update_response::Change};
 /// Lists that are shown as a whole, because their order matters.
 const COMMANDS: [&str; 3] = ["container.args", "container.entrypoint", "container.health.test"];
 
+const HIDDEN: &str = "***";
+/// Separates the text of a mount from the values of its options, which are compared but not shown.
+const FIELD_END: char = '\n';
+
 /// Values by path; a list has one for each element.
 pub type Fields = BTreeMap<String, Vec<String>>;
 
@@ -23,9 +27,24 @@ pub fn between(before: &v1::ServiceSpec, after: &v1::ServiceSpec) -> Vec<Change>
         let (removed, added) = (without(&old, &new), without(&new, &old));
         let whole = COMMANDS.contains(&path.as_str()) || removed == added;
         let (old, new) = if whole { (old, new) } else { (removed, added) };
-        Change { path: path.clone(), before: old.join(" "), after: new.join(" ") }
+        let [before, after] = [old, new].map(|values| shown(path, &values));
+        Change { path: path.clone(), before, after }
     };
     changed.map(change).collect()
+}
+
+/// Joins the values of a field without those that may be passwords. Plans end up in the logs of pipelines.
+pub fn shown(path: &str, values: &[String]) -> String {
+    let hide = |value: &String| match path {
+        "container.env" => match value.trim_start_matches('"').split_once('=') {
+            Some((name, _)) => format!("{name}={HIDDEN}"),
+            None => value.clone(),
+        },
+        "container.mounts" => value.split(FIELD_END).next().unwrap_or_default().to_owned(),
+        _ if path.starts_with("container.log.options.") => HIDDEN.to_owned(),
+        _ => value.clone(),
+    };
+    Vec::from_iter(values.iter().map(hide)).join(" ")
 }
 
 fn without(all: &[String], others: &[String]) -> Vec<String> {
@@ -40,6 +59,7 @@ pub fn fields_of(spec: &v1::ServiceSpec) -> Fields {
     message.transcode_from(spec).expect("the message matches its schema");
     let mut fields = Fields::new();
     collect(&message, "", &mut fields);
+    fields.remove("unsent");
     fields
 }
 
@@ -94,7 +114,16 @@ fn options(message: &DynamicMessage) -> String {
     collect(&DynamicMessage::new(message.descriptor()), "", &mut defaults);
     let set =
         fields.iter().filter(|(key, value)| *key != "id" && defaults.get(*key) != Some(value));
-    set.map(|(key, value)| format!("{key}={}", value.join("+"))).collect::<Vec<_>>().join(",")
+    let mut hidden = String::new();
+    let mut text = |(key, value): (&String, &Vec<String>)| match key.starts_with("volume_options.")
+    {
+        true => {
+            hidden.extend(value.iter().map(|value| format!("{FIELD_END}{value}")));
+            format!("{key}={HIDDEN}")
+        }
+        false => format!("{key}={}", value.join("+")),
+    };
+    set.map(&mut text).collect::<Vec<_>>().join(",") + &hidden
 }
 
 /// Returns `stop-first` for `UPDATE_ORDER_STOP_FIRST`.

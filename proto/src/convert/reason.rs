@@ -68,8 +68,12 @@ reasons! {
     /// The certificate of the caller was issued by a root that has been rotated.
     FormerRoot = "FORMER_ROOT",
     NotAllowed = "NOT_ALLOWED",
-    /// A rollback would allow more, and the caller has asked for a refusal of that.
+    /// A change would lift a restriction, and the caller has not asked for that.
     OpensAccess = "OPENS_ACCESS",
+    /// A deployment would overwrite a secret that was updated by hand.
+    OverwritesSecret = "OVERWRITES_SECRET",
+    /// The image of a service does not exist, or cannot be read.
+    ImageUnavailable = "IMAGE_UNAVAILABLE",
     FaultsNotAllowed = "FAULTS_NOT_ALLOWED",
     /// No majority of the managers could reach each other during the fault.
     FaultBreaksQuorum = "FAULT_BREAKS_QUORUM",

@@ -54,6 +54,7 @@ pub fn spec(spec: &ServiceSpec) -> v1::ServiceSpec {
         default_network,
         unused_log,
         host_lines,
+        unsent,
         rivals: _,
         // Credentials are never returned.
         registry_auth: _,
@@ -84,6 +85,7 @@ pub fn spec(spec: &ServiceSpec) -> v1::ServiceSpec {
         named_ports: named_ports.iter().map(port::named).collect(),
         prefer_near: prefer_near.as_ref().map(ToString::to_string).unwrap_or_default(),
         host_lines: host_lines.clone(),
+        unsent: unsent.clone(),
         restart: Some(self::restart(restart)),
         placement: Some(self::placement(placement)),
         reservations: self::reservations(*reservations),
@@ -98,6 +100,15 @@ pub fn spec(spec: &ServiceSpec) -> v1::ServiceSpec {
         readiness: (readiness != in_project).then_some(*readiness),
         in_project: *in_project,
     }
+}
+
+/// Returns those of the paths in [`ServiceSpec::unsent`] whose fields have their default values.
+pub fn still_unsent(spec: &ServiceSpec, paths: &[String]) -> Vec<String> {
+    let (mut all, restart) = (defaults(spec).paths, RestartPolicy::default());
+    all.extend((spec.restart.delay == restart.delay).then(|| "restart.delay".to_owned()));
+    all.extend((spec.restart.window == restart.window).then(|| "restart.window".to_owned()));
+    all.retain(|path| paths.contains(path));
+    all
 }
 
 /// Returns the paths of the fields of [`spec`] that have their default values.
@@ -143,6 +154,7 @@ pub fn spec_of<E: From<Invalid>>(
         rollback,
         update,
         host_lines,
+        unsent,
         max_error_ratio,
         job_timeout,
         primary_check,
@@ -211,6 +223,7 @@ pub fn spec_of<E: From<Invalid>>(
         recreated: 0,
         unused_log: unused_log::of(wire),
         host_lines: host_lines.clone(),
+        unsent: unsent.clone(),
         rivals: Default::default(),
         deployed: Default::default(),
     })
@@ -429,6 +442,7 @@ mod tests {
                 delay: Duration::from_nanos(nanos),
                 order,
                 failure_action,
+                pause_is_stated: false,
                 monitor: Some(Duration::from_nanos(nanos + 1)),
                 max_failures_ppm: parallelism % UpdateConfig::ALL_SLOTS,
             })

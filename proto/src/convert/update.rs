@@ -33,8 +33,15 @@ pub(super) const ROLLBACK: Fields = Fields {
 };
 
 pub(super) fn update(config: &UpdateConfig) -> v1::UpdateConfig {
-    let UpdateConfig { parallelism, delay, order, failure_action, monitor, max_failures_ppm } =
-        *config;
+    let UpdateConfig {
+        parallelism,
+        delay,
+        order,
+        failure_action,
+        pause_is_stated: _,
+        monitor,
+        max_failures_ppm,
+    } = *config;
     let order = match order {
         UpdateOrder::StopFirst => v1::UpdateOrder::StopFirst,
         UpdateOrder::StartFirst => v1::UpdateOrder::StartFirst,
@@ -92,6 +99,8 @@ pub(super) fn update_of(
         delay,
         order,
         failure_action,
+        // A spec that is read and sent back states every field, so only a file can state this.
+        pause_is_stated: false,
         // As in Docker, 0 stands for the default.
         monitor: monitor.filter(|span| !span.is_zero()),
         max_failures_ppm: ppm(fields.max_failure_ratio, ratio)?,

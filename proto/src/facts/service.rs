@@ -1,6 +1,9 @@
-//! The mode and the schedule of a service.
+//! The mode, the schedule and the dependencies of a service.
+
+use std::collections::BTreeSet;
 
 use prost_types::Timestamp;
+use weft_model::stack;
 
 use crate::{
     convert::{schedule::spec_of, value},
@@ -15,6 +18,10 @@ pub fn replicas(spec: &v1::ServiceSpec) -> Option<u32> {
         Some(Mode::Replicated(replicated)) => Some(replicated.replicas),
         None => Some(1),
     }
+}
+
+pub fn stack_of(spec: &v1::ServiceSpec) -> Option<&str> {
+    stack::name(&spec.labels)
 }
 
 /// Returns whether the tasks are meant to end.
@@ -33,4 +40,17 @@ pub fn is_between_runs(service: &v1::Service) -> bool {
 /// Formats a time for people, in the zone of the job's schedule.
 pub fn local_time(job: &v1::ServiceSpec, time: &Timestamp) -> String {
     spec_of(&job.schedule.clone().unwrap_or_default()).local(value::time(time))
+}
+
+/// Returns the names with those of the services that they depend on, also by way of others.
+pub fn with_dependencies(all: &[v1::ServiceSpec], mut names: BTreeSet<String>) -> BTreeSet<String> {
+    let mut open = Vec::from_iter(names.clone());
+    while let Some(name) = open.pop() {
+        let named = all.iter().filter(|spec| spec.name == name);
+        let others = named.flat_map(|spec| stack::dependencies(&spec.labels));
+        open.extend(
+            others.map(|(other, _)| other.to_owned()).filter(|it| names.insert(it.clone())),
+        );
+    }
+    names
 }

@@ -2,7 +2,7 @@
 
 use std::{
     io::{BufRead as _, BufReader},
-    path::Path,
+    path::{Path, PathBuf},
     process::{Child, Command, Stdio},
 };
 
@@ -23,6 +23,8 @@ pub struct Namespaces {
     holder: Child,
     /// The holder of namespaces inside these that belong to a user namespace.
     unprivileged: Option<Child>,
+    /// Keeps the contexts and keys that commands save out of the home directory.
+    config: PathBuf,
 }
 
 impl Namespaces {
@@ -36,7 +38,7 @@ impl Namespaces {
         let (setup, cgroups) = (Setup { mounts, ..Setup::default() }, cgroups.create());
         let made = cgroups.and_then(|it| weft_lab::Namespaces::create(&helper(), it, &setup));
         let (outer, holder) = made.expect("the tests run as root");
-        Self { outer, holder, unprivileged: None }
+        Self { outer, holder, unprivileged: None, config: dir.join("config") }
     }
 
     /// Moves to new namespaces inside these, in a user namespace with a map of IDs such as
@@ -67,7 +69,7 @@ impl Namespaces {
         let inner = ["nsenter", "-t", &pid, "-n", "-m", "-U", "--"];
         let first: &[&str] = if self.unprivileged.is_some() { &inner } else { &[] };
         let mut command = self.outer.command(Path::new("/"), &[first, argv].concat());
-        command.stdin(Stdio::null());
+        command.stdin(Stdio::null()).env("XDG_CONFIG_HOME", &self.config);
         command
     }
 

@@ -54,6 +54,7 @@ impl SimAttachmentBackend {
             }
             LeaderRequest::Ready(id) => Call::ExternalReady { node, id: *id },
             LeaderRequest::Detach(id) => Call::DetachExternal { node, id: *id },
+            LeaderRequest::StartTask(_) => unreachable!("no simulated client starts containers"),
         }
     }
 }

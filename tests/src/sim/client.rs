@@ -178,7 +178,11 @@ impl Client {
         let spec = self.spec(name, network);
         let what = format!("create service {}", spec.name);
         let call = |request_id| {
-            Call::CreateService(CreateServiceRequest { spec: Some(spec.clone()), request_id })
+            Call::CreateService(CreateServiceRequest {
+                spec: Some(spec.clone()),
+                request_id,
+                ..Default::default()
+            })
         };
         match self.caller.call(&what, call).await {
             Outcome::Done(response) => self.record_service(spec, None, &response),

@@ -13,6 +13,7 @@ use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tempfile::TempDir;
 use tokio::{sync::watch, task::JoinSet};
 use weft_identity::{Cipher, LiveIdentity};
+use weft_manager::admit::{Consent, admit_each};
 use weft_manager::store::Migrations;
 use weft_manager::{
     Manager, ManagerConfig, ManagerSlot, ManagerTimings,
@@ -20,7 +21,7 @@ use weft_manager::{
 };
 use weft_migrations::replicated;
 use weft_model::{
-    Cluster, ClusterId, Command, Proposal,
+    Cluster, ClusterId, Command,
     command::NewNode,
     object::{ClusterSpec, Meta, NodeDescription, Tokens},
     schema::{self, LEVEL, Level},
@@ -370,15 +371,18 @@ async fn create_cluster(site: &Site, manager: &Manager) -> Result<(), String> {
         former_roots: Vec::new(),
         founded: site.first_level,
         former_backups: Default::default(),
+        backup_key_is_saved: false,
     };
     let (first, own) = (new_node(site.id, site.first_level), address(site.id).to_string());
     manager.found(own, cluster, first).await.map_err(|error| format!("{error:?}"))?;
     for host in 2..=HOSTS {
         let secret = if role(host) == Role::Manager { manager_secret } else { worker };
         let commands = vec![Command::AddNode { node: new_node(host, site.first_level), secret }];
-        let proposal = Proposal { request: None, now: manager.view().now(), commands, note: None };
+        let view = manager.view();
+        let admitted = admit_each(&view, commands, view.now(), &Consent::default());
+        let admitted = admitted.map_err(|refusal| refusal.rejected.to_string())?;
         let (_, outcome) =
-            manager.store().propose(proposal).await.map_err(|error| error.to_string())?;
+            manager.store().propose(admitted).await.map_err(|error| error.to_string())?;
         outcome.into_result().map_err(|error| error.to_string())?;
     }
     Ok(())

@@ -1,12 +1,13 @@
 //! Requests of clients to managers, as plain calls of the public services instead of gRPC.
 
 use tonic::{Request, Status};
+use weft_manager::admit::{Consent, admit_each, status_of};
 use weft_manager::{
     Manager, ManagerSlot,
     api::Api,
     gate::{Caller, Credential, Origin},
 };
-use weft_model::{Command, Named, NodeId, Proposal, RequestId, command::NewNode, spec::Role};
+use weft_model::{Command, Named, NodeId, RequestId, command::NewNode, spec::Role};
 use weft_proto::{
     convert::status::refused,
     v1::{
@@ -137,8 +138,9 @@ async fn join(manager: &Manager, request: &str, node: NewNode, secret: [u8; 16])
     let now = manager.view().now();
     let commands = vec![Command::AddNode { node, secret }];
     let request = RequestId::new(request).map(|id| Named { id, digest: None });
-    let proposal = Proposal { request, now, commands, note: None };
-    let written = manager.store().propose(proposal).await;
+    let admitted = admit_each(&manager.view(), commands, now, &Consent::default());
+    let admitted = admitted.map_err(|refusal| status_of(&refusal))?;
+    let written = manager.store().propose(admitted.signed(request, None)).await;
     let (_, outcome) = written.map_err(|error| Status::unavailable(error.to_string()))?;
     outcome.into_result().map_err(|error| refused(&error))?;
     let number = manager.view().node(id).map(|node| node.number);

@@ -12,7 +12,7 @@ use clap::{
 use weft_docker_types::{text::escape::one_line, values::ValueError};
 
 use crate::{
-    args::{Cli, boolean, connection, context, private, target, unsupported},
+    args::{Cli, boolean, connection, consent, context, private, target, unsupported},
     error::{CliError, EXIT_DAEMON, EXIT_USAGE},
     redact::without_credentials,
 };
@@ -56,7 +56,8 @@ pub fn command(daemon: DaemonFlags) -> clap::Command {
 fn complete(weft: clap::Command, daemon: DaemonFlags) -> clap::Command {
     let join =
         |child: clap::Command| if child.get_name() == "daemon" { daemon(child) } else { child };
-    boolean::optional_values(connection::copy_to_commands(weft.mut_subcommands(join)))
+    let weft = consent::add_to(weft.mut_subcommands(join));
+    boolean::optional_values(connection::copy_to_commands(weft))
 }
 
 /// Empties the subcommands that no argument names. Completing them would take most of the time of

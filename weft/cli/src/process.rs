@@ -15,6 +15,7 @@ use crate::{
         Cli, Command, FormatArgs,
         cluster::ClusterCommand,
         compose::{ComposeArgs, ComposeCommand},
+        consent,
         lab::LabArgs,
         network::NetworkCommand,
         plugin::PluginCommand,
@@ -88,7 +89,7 @@ pub fn run(argv: &[OsString], daemon: DaemonFlags) -> Result<Option<HostCommand>
                 }
                 (_, None) => Way::Host,
             };
-            let typed = parse::typed(argv);
+            let typed = Typed { line: parse::typed(argv), allowed: consent::given(&cli.matches) };
             return with_streams(IfClosed::of(&command), async |context| {
                 execute(command, connection, way, scope, typed, context).await
             });
@@ -97,13 +98,19 @@ pub fn run(argv: &[OsString], daemon: DaemonFlags) -> Result<Option<HostCommand>
     Ok(None)
 }
 
+/// What the client needs to know of the command line.
+struct Typed {
+    line: Option<String>,
+    allowed: Vec<&'static str>,
+}
+
 /// Runs a command, and connects to the daemon if the command needs it.
 async fn execute(
     command: Command,
     mut connection: Connection,
     mut way: Way,
     scope: Scope,
-    typed: Option<String>,
+    typed: Typed,
     context: &mut Context<'_>,
 ) -> Result<Option<HostCommand>> {
     match command {
@@ -133,7 +140,10 @@ async fn execute(
         }
         command => match (command, way.connect(&connection, scope, context).await?) {
             (command, Ok(client)) => {
-                let client = client.with_typed(typed);
+                let mut client = client.with_typed(typed.line).allowing(typed.allowed);
+                if context.terminal.err && io::stdin().is_terminal() {
+                    client = client.asking(commands::terminal::allows);
+                }
                 let result = commands::run(&client, command, context).await;
                 if let (Way::Context(selected), Scope::Membership) = (&mut way, scope) {
                     selected.follow_membership(&client, context.err).await;

@@ -81,12 +81,7 @@ impl ClusterService for ClusterApi {
 
     async fn backup(&self, request: Request<BackupRequest>) -> Answer<Parts> {
         let manager = self.manager()?;
-        let (file, key) = api::cluster::backup(&manager).await?;
-        if key.is_some() && !request.get_ref().accept_key {
-            return Err(Status::failed_precondition(
-                "a backup with secrets is encrypted, and this client cannot store its key",
-            ));
-        }
+        let (file, key) = api::cluster::backup(&manager, request.get_ref().accept_key).await?;
         if !request.get_ref().confirms {
             weft_worker::host::backups::record(
                 &self.node()?.settings().state_dir,

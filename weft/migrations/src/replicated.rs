@@ -48,6 +48,6 @@ fn first_level(rule: Rule) -> Level {
         | Rule::RecentResultsAreKept
         | Rule::RotationKeepsRelease
         | Rule::AmendedReleasesFail => 4,
-        Rule::ClusterStartsAtItsLevel => 5,
+        Rule::ClusterStartsAtItsLevel | Rule::EachChangeIsReleased | Rule::DrainNeedsSuccessor => 5,
     }
 }

@@ -127,8 +127,16 @@ pub(super) fn choose(config: &ContainerConfig) -> Result<String, Error> {
     match name {
         APPARMOR_UNCONFINED => Ok(name.to_owned()),
         DEFAULT | RELAXED if state == AppArmor::Ready => Ok(name.to_owned()),
-        DEFAULT | RELAXED if given.is_empty() => Ok(String::new()),
-        DEFAULT | RELAXED => refuse(format!("AppArmor is {}", state.summary()), "weft doctor"),
+        // As in Docker, a host that cannot load any profile counts as one without AppArmor.
+        DEFAULT | RELAXED
+            if given.is_empty() && (state == AppArmor::NoParser || !Path::new(LOADED).exists()) =>
+        {
+            Ok(String::new())
+        }
+        DEFAULT | RELAXED => refuse(
+            format!("AppArmor is {}", state.summary()),
+            "see weft doctor; to run without a profile: --security-opt apparmor=unconfined",
+        ),
         _ if is_missing(name) => {
             refuse("not loaded on this node".to_owned(), "apparmor_parser --replace FILE")
         }

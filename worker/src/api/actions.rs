@@ -1,4 +1,4 @@
-//! Actions on containers that operators and managers share: stop, kill, remove, exec.
+//! Actions on containers that operators and managers share: start, stop, kill, remove, exec.
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
@@ -20,6 +20,7 @@ use weft_worker_runtime::{Error, ExecConfig, Found, Phase};
 
 use super::exec::{self, Answers, signal};
 use super::{Sources, describe, own, refusal};
+use crate::cluster::LeaderRequest;
 use crate::containers::health::Health;
 use crate::network::desired::AssignmentIndex;
 
@@ -98,6 +99,12 @@ impl Actions {
             Ok(Err(error)) => Err(refusal::status(error)),
             Err(_) => Err(Status::unavailable("the daemon is shutting down")),
         }
+    }
+
+    /// Has the managers replace a task that has ended. Its container never runs twice.
+    pub async fn start(&self, found: &Found) -> Result<(), Status> {
+        let task = found.id.as_str().parse().map_err(super::internal)?;
+        self.sources.local()?.backend.ask(&LeaderRequest::StartTask(task)).await
     }
 
     pub async fn kill(&self, found: &Found, signal: i32) -> Result<(), Status> {

@@ -195,8 +195,15 @@ impl ContainerService for ContainerApi {
         request: Request<v1::StartContainerRequest>,
     ) -> Reply<v1::StartContainerResponse> {
         let v1::StartContainerRequest { container, request_id } = request.into_inner();
-        let (local, own) = self.sources.require_own(&container).await?;
-        let started = local.start(named(&request_id)?, own.id).await;
+        let Some(own) = self.sources.own(&container)? else {
+            let found = self.sources.find_container(&container).await?;
+            if has_ended(&found) {
+                self.actions.start(&found).await?;
+            }
+            let container_id = found.id.to_string();
+            return Ok(Response::new(v1::StartContainerResponse { container_id }));
+        };
+        let started = self.sources.local()?.start(named(&request_id)?, own.id).await;
         started.map_err(own::not_started)?;
         Ok(Response::new(v1::StartContainerResponse { container_id: own.id.to_string() }))
     }
@@ -207,8 +214,14 @@ impl ContainerService for ContainerApi {
     ) -> Reply<v1::RestartContainerResponse> {
         let v1::RestartContainerRequest { container, grace, request_id } = request.into_inner();
         let grace = value::span(Field::Grace, grace.as_ref()).map_err(|error| invalid(&error))?;
-        let (local, own) = self.sources.require_own(&container).await?;
-        let restarted = local.restart(named(&request_id)?, own.id, grace).await;
+        let Some(own) = self.sources.own(&container)? else {
+            let found = self.sources.find_container(&container).await?;
+            self.actions.stop(&found, grace).await?;
+            self.actions.start(&found).await?;
+            let container_id = found.id.to_string();
+            return Ok(Response::new(v1::RestartContainerResponse { container_id }));
+        };
+        let restarted = self.sources.local()?.restart(named(&request_id)?, own.id, grace).await;
         restarted.map_err(own::not_started)?;
         events::container("restart", own.id, &own.spec.name, &own.spec.container, &[]);
         Ok(Response::new(v1::RestartContainerResponse { container_id: own.id.to_string() }))

@@ -17,11 +17,11 @@ use super::{
     refusal::image_status,
 };
 use crate::{
-    images::{Images, blob_key, credentials_of},
+    images::{Error, Images, blob_key, credentials_of},
     worker::Worker,
 };
 
-/// Maximum time for the lookup in a registry, for which a user waits.
+/// Maximum time for a question to a registry, for which a user waits.
 const LOOKUP: Duration = Duration::from_secs(20);
 /// Time for this node to begin its own pull: the caller may have received its task first.
 const PULL_START: Duration = Duration::from_secs(5);
@@ -57,6 +57,17 @@ impl ImagePeerApi {
     }
 }
 
+/// Waits for a question to a registry. Public registries deny a repository that they do not have.
+async fn in_time<T>(question: impl Future<Output = Result<T, Error>>) -> Result<T, Status> {
+    let late = |_| Status::deadline_exceeded("the registry does not answer");
+    timeout(LOOKUP, question).await.map_err(late)?.map_err(|error| {
+        match error.is_not_in_registry() {
+            true => Status::not_found(image_status(error).message()),
+            false => image_status(error),
+        }
+    })
+}
+
 #[tonic::async_trait]
 impl ImagePeerService for ImagePeerApi {
     type ReadBlobStream = Answers<v1::BlobPart>;
@@ -67,8 +78,7 @@ impl ImagePeerService for ImagePeerApi {
     ) -> Reply<v1::ImagePin> {
         let v1::ResolveImageRequest { image, credentials, .. } = request.into_inner();
         let lookup = self.0.pin_remote(image, credentials.and_then(credentials_of));
-        let late = |_| Status::deadline_exceeded("the registry does not answer");
-        timeout(LOOKUP, lookup).await.map_err(late)?.map(Response::new).map_err(image_status)
+        in_time(lookup).await.map(Response::new)
     }
 
     async fn resolve_local(
@@ -82,7 +92,7 @@ impl ImagePeerService for ImagePeerApi {
         &self,
         request: Request<v1::ImageVolumesRequest>,
     ) -> Reply<v1::ImageVolumesResponse> {
-        let config = self.0.config_of(request.into_inner()).await.map_err(image_status)?;
+        let config = in_time(self.0.config_of(request.into_inner())).await?;
         Ok(Response::new(v1::ImageVolumesResponse {
             paths: config.config.volumes.into_keys().collect(),
         }))

@@ -1,17 +1,17 @@
-//! Requests to the managers about attachments, with the node's own certificate.
+//! Requests to the managers, with the node's own certificate.
 
 use std::{net::SocketAddr, time::Duration};
 
 use tokio::{sync::watch, time::timeout};
 use tonic::{Code, Status, transport::Channel};
 use weft_identity::{Detours, HostPort, LiveIdentity, channel, member_channel_with};
-use weft_model::{AttachmentId, NodeId};
+use weft_model::{AttachmentId, NodeId, TaskId};
 use weft_proto::{
     convert::status::{locked, no_cluster},
     v1::{
         AttachForeignRequest, DetachForeignRequest, ForeignReadyRequest, GetNetworkRequest,
         GetSecretRequest, LocateVolumeRequest, LocateVolumeResponse, Network, SecretSpec,
-        binding_service_client::BindingServiceClient,
+        StartTaskRequest, binding_service_client::BindingServiceClient,
         dispatcher_service_client::DispatcherServiceClient,
     },
 };
@@ -33,6 +33,8 @@ pub enum LeaderRequest {
     /// Confirm that the kernel has applied the attachment.
     Ready(AttachmentId),
     Detach(AttachmentId),
+    /// Let a new task follow this one, which has ended.
+    StartTask(TaskId),
 }
 
 /// Client of the managers while the node is in a cluster.
@@ -165,6 +167,9 @@ async fn send(mut client: Client, ask: &LeaderRequest) -> Result<(), Status> {
         }
         LeaderRequest::Detach(id) => {
             client.detach_foreign(DetachForeignRequest { id: id.to_string() }).await.map(drop)
+        }
+        LeaderRequest::StartTask(id) => {
+            client.start_task(StartTaskRequest { id: id.to_string() }).await.map(drop)
         }
     }
 }

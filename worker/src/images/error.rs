@@ -59,6 +59,21 @@ pub enum Error {
 }
 
 impl Error {
+    /// Returns whether the registry has no image of the name for the caller, as opposed to not answering.
+    pub(crate) fn is_not_in_registry(&self) -> bool {
+        use registry::Error::{Denied, Login, NotFound};
+        match self {
+            Self::Pull(error) => matches!(
+                **error,
+                pull::Error::Registry(Denied { .. } | Login { .. } | NotFound { .. })
+            ),
+            Self::Credentials { .. } | Self::IdInRegistry => true,
+            _ => false,
+        }
+    }
+}
+
+impl Error {
     /// Whether a layer did not fit on the disk.
     pub(super) fn is_disk_full(&self) -> bool {
         match self {

@@ -11,7 +11,7 @@ const WORD_SHOWN: usize = 64;
 
 /// Whether the text is the full ID or name of a network.
 pub(super) fn is_exact_match(id: NetworkId, name: &str, word: &str) -> bool {
-    name.eq_ignore_ascii_case(word) || id.to_string().eq_ignore_ascii_case(word)
+    name == word || id.to_string().eq_ignore_ascii_case(word)
 }
 
 /// Whether to use the network of this node whose ID starts with `word`, after the managers answered
@@ -32,9 +32,8 @@ pub(crate) fn of_container(
     all: &BTreeMap<NetworkId, &str>,
     is_on: impl Fn(NetworkId) -> bool,
 ) -> Result<NetworkId, Rejected> {
-    let lower = word.to_ascii_lowercase();
     let whole = |(id, name): (NetworkId, &str)| is_exact_match(id, name, word);
-    let begins = |(id, _): (NetworkId, &str)| id.to_string().starts_with(&lower);
+    let begins = |(id, _): (NetworkId, &str)| id.to_string().starts_with(word);
     let all: Vec<_> = all.iter().map(|(id, name)| (*id, *name)).collect();
     let mut meant: Vec<_> = all.iter().copied().filter(|one| whole(*one)).collect();
     if meant.is_empty() {

@@ -55,6 +55,11 @@ impl View<'_> {
         matches!(self, Self::Api(_))
     }
 
+    /// Returns whether the field with this path is not shown, because a client of the API has not sent it.
+    pub(crate) fn leaves_out(self, spec: &v1::ServiceSpec, path: &str) -> bool {
+        self.is_api() && spec.unsent.iter().any(|unsent| unsent == path)
+    }
+
     /// Returns a value that only `weft inspect` shows.
     pub(crate) fn own<T>(self, value: T) -> Option<T> {
         (!self.is_api()).then_some(value)

@@ -94,6 +94,7 @@ impl ServiceSpec {
             restart: _,
             placement: _,
             host_lines: _,
+            unsent: _,
             // These are in the `EndpointSpec`.
             endpoint_mode: _,
             ports: _,
@@ -133,7 +134,7 @@ impl ServiceSpec {
             primary_check: view.own(primary_check.clone()).filter(|words| !words.is_empty()),
             primary_alias: view.own(primary_alias.clone()).filter(|name| !name.is_empty()),
             endpoint: EndpointSpec::new(spec, view),
-            update: update.map(UpdateConfig::new),
+            update: update.filter(|_| !view.leaves_out(spec, "update")).map(UpdateConfig::new),
             rollback: rollback.map(UpdateConfig::new),
             networks: Vec::new(),
         }
@@ -164,6 +165,7 @@ impl ServiceSpec {
             spec.name = name;
         }
         spec.labels = labels;
+        spec.unsent = Vec::from_iter(update.is_none().then(|| "update".to_owned()));
         spec.mode = Some(report.within("Mode", |report| mode.into_proto(report)));
         spec.update = report.object("UpdateConfig", update, UpdateConfig::into_proto);
         spec.rollback = report.object("RollbackConfig", rollback, UpdateConfig::into_proto);

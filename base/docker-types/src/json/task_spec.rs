@@ -25,7 +25,7 @@ objects! {
     }
 
     pub struct Resources: Read {
-        "Limits" limits: Option<Limits>,
+        "Limits" limits: Option<Limits> [omitempty],
         "Reservations" reservations: Option<Reservations> [omitempty],
         "SwapBytes" swap_bytes: Option<i64> [omitempty unsupported],
     }
@@ -49,9 +49,9 @@ objects! {
 
     pub struct RestartPolicy: Read {
         "Condition" condition: String,
-        "Delay" delay: Option<u64>,
+        "Delay" delay: Option<u64> [omitempty],
         "MaxAttempts" max_attempts: Option<u32>,
-        "Window" window: Option<u64>,
+        "Window" window: Option<u64> [omitempty],
     }
 
     pub struct Placement: Read {
@@ -88,15 +88,26 @@ impl TaskSpec {
         if stored_hosts(&spec.host_lines) == shown.hosts {
             shown.hosts.clone_from(&spec.host_lines);
         }
+        let is_sent = |path| !view.leaves_out(spec, path);
+        shown.stop_grace_period.take_if(|_| !is_sent("container.stop_grace_period"));
+        let mut resources = Resources::new(&container, spec.reservations, view);
+        resources.limits.take_if(|_| !is_sent("container.limits"));
+        let restart = spec.restart.filter(|_| is_sent("restart")).map(RestartPolicy::new);
+        let restart = restart.map(|policy| RestartPolicy {
+            delay: policy.delay.filter(|_| is_sent("restart.delay")),
+            window: policy.window.filter(|_| is_sent("restart.window")),
+            ..policy
+        });
+        let placement = spec.placement.clone().filter(|_| is_sent("placement"));
         Self {
             container: Some(shown),
-            resources: Resources::new(&container, spec.reservations, view),
+            resources,
             networks: Some(networks.collect()),
             log: container
                 .log
                 .map(|v1::LogConfig { driver, options }| Driver { name: driver, options }),
-            restart: spec.restart.map(RestartPolicy::new),
-            placement: spec.placement.clone().map(|it| Placement::new(it, view)),
+            restart,
+            placement: placement.map(|it| Placement::new(it, view)),
             force_update: view.is_api().then_some(0),
             runtime: view.is_api().then_some("container").into(),
         }
@@ -109,6 +120,17 @@ impl TaskSpec {
             self;
         report.only("Runtime", &runtime, "container");
         let (new, old) = (container.unwrap_or_default(), spec.container.take().unwrap_or_default());
+        let parts = [
+            ("container.stop_grace_period", new.stop_grace_period.is_some()),
+            ("container.limits", resources.limits.is_some()),
+            ("restart", restart.is_some()),
+            ("restart.delay", restart.iter().all(|policy| policy.delay.is_some())),
+            ("restart.window", restart.iter().all(|policy| policy.window.is_some())),
+            ("placement", placement.is_some()),
+        ];
+        spec.unsent.extend(
+            parts.iter().filter(|(_, is_sent)| !is_sent).map(|(path, _)| (*path).to_owned()),
+        );
         spec.host_lines =
             Some(new.hosts.clone()).filter(|it| *it != stored_hosts(it)).unwrap_or_default();
         let mut container = report.within("ContainerSpec", |report| new.into_proto(old, report));

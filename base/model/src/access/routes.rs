@@ -149,29 +149,32 @@ pub(super) fn openings(before: &State, after: &State) -> Vec<Opening> {
         else {
             continue;
         };
-        let mut add = |guard, text: &str| {
-            all.push(Opening::new(guard, &service.spec, format!("route {name} {text}")))
+        let mut add = |guard, text: &str, is_stated| {
+            let opening = Opening::new(guard, &service.spec, format!("route {name} {text}"));
+            all.push(Opening { is_stated, ..opening });
         };
+        // The restrictions of another route say nothing about this name.
+        let is_own = (&new.host, &new.path) == (&name.host, &name.path);
         if let Some(clients) = new_clients(old, new) {
-            add(Guard::Allow, &format!("allows {clients}"));
+            add(Guard::Allow, &format!("allows {clients}"), is_own && !new.allow.is_empty());
         }
         if let Some(text) = proxies.as_ref().filter(|_| !new.allow.is_empty()) {
-            add(Guard::Allow, text);
+            add(Guard::Allow, text, true);
         }
         // All visitors of a proxy that is no longer named have its address.
         let is_allowed = |proxy: &&IpNet| {
             new.allow.iter().any(|net| net.contains(*proxy) || proxy.contains(net))
         };
         if let Some(peers) = some_of(forgotten.iter().filter(is_allowed)) {
-            add(Guard::Allow, &format!("allows all who come through {peers}"));
+            add(Guard::Allow, &format!("allows all who come through {peers}"), false);
         }
         if old.basic_auth.is_empty() {
             continue;
         }
         if new.basic_auth.is_empty() {
-            add(Guard::Password, "asks for no password");
+            add(Guard::Password, "asks for no password", false);
         } else if !logins(after, new).is_subset(&logins(before, old)) {
-            add(Guard::Password, "accepts a new password");
+            add(Guard::Password, "accepts a new password", is_own);
         }
     }
     all

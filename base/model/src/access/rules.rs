@@ -30,22 +30,22 @@ fn accepted(state: &State, spec: &ServiceSpec, network: NetworkId) -> Option<Vec
     list
 }
 
-/// Returns what the `new` service allows beyond the `old` one, as the ends of sentences.
-fn compare(
-    before: &State,
-    old: &ServiceSpec,
-    after: &State,
-    new: &ServiceSpec,
-) -> Vec<(Guard, String)> {
-    let mut found = wider(&old.rules, &new.rules);
+/// Returns what the `new` service allows beyond the `old` one. Each text is the end of a sentence.
+fn compare(before: &State, old: &ServiceSpec, after: &State, new: &ServiceSpec) -> Vec<Opening> {
+    let opening = |guard, text, is_stated| Opening { is_stated, ..Opening::new(guard, new, text) };
+    let mut found =
+        Vec::from_iter(wider(&old.rules, &new.rules).into_iter().map(|(guard, text)| {
+            let list = if guard == Guard::Accept { &new.rules.accept } else { &new.rules.egress };
+            opening(guard, text, list.is_some())
+        }));
     if old.names_no_network() && !old.uses_default_network() && new.uses_default_network() {
-        found.push((Guard::Egress, "has a way out, and had no network".to_owned()));
+        found.push(opening(Guard::Egress, "has a way out, and had no network".to_owned(), true));
     }
     let has_policy = |state: &State, spec: &ServiceSpec| {
         state.policies().any(|(_, policy)| policy.to.eq_ignore_ascii_case(&spec.name))
     };
     if has_policy(before, old) || has_policy(after, new) {
-        found.retain(|(guard, _)| *guard != Guard::Accept);
+        found.retain(|opening| opening.guard != Guard::Accept);
         for network in new.networks.iter().filter_map(|usage| after.network(usage.network)) {
             let former = match old.networks.iter().any(|usage| usage.network == network.id) {
                 true => accepted(before, old, network.id),
@@ -54,19 +54,21 @@ fn compare(
             let [former, present] = [former, accepted(after, new, network.id)]
                 .map(|accept| NetworkRules { accept, ..NetworkRules::default() });
             found.extend(wider(&former, &present).into_iter().map(|(_, text)| {
-                (Guard::Policy, format!("{text} or policies on network {}", network.spec.name))
+                let text = format!("{text} or policies on network {}", network.spec.name);
+                opening(Guard::Policy, text, present.accept.is_some())
             }));
         }
     }
     if old.container.is_confined() {
         let had = Vec::from_iter(old.container.listed(NODE_PORTS));
         let ports = some_of(new.container.listed(NODE_PORTS).filter(|port| !had.contains(port)));
-        found
-            .extend(ports.map(|ports| {
-                (Guard::Confinement, format!("may connect to nodes at port {ports}"))
-            }));
+        found.extend(ports.map(|ports| {
+            opening(Guard::Confinement, format!("may connect to nodes at port {ports}"), true)
+        }));
         if !new.container.is_confined() {
-            found.push((Guard::Confinement, "runs without the limits of users".to_owned()));
+            // A file keeps the limits, unless it has a setting that they refuse.
+            let text = "runs without the limits of users".to_owned();
+            found.push(opening(Guard::Confinement, text, true));
         }
     }
     found
@@ -96,45 +98,10 @@ pub(super) fn of_services(before: &State, after: &State) -> Vec<Opening> {
                 format!("{}, unlike {},", new.name, old.name)
             };
             let found = compare(before, old, after, new).into_iter();
-            all.extend(
-                found.map(|(guard, text)| Opening::new(guard, new, format!("{subject} {text}"))),
-            );
+            all.extend(found.map(|it| Opening { text: format!("{subject} {}", it.text), ..it }));
         }
     }
     all
-}
-
-/// Returns the policies that end with their networks.
-pub(super) fn of_networks(before: &State, after: &State) -> Vec<Opening> {
-    let mut all = Vec::new();
-    for network in before
-        .changed_networks(after)
-        .into_iter()
-        .filter(|pair| pair.new.is_none())
-        .filter_map(|pair| pair.old)
-    {
-        all.extend(network.policies.iter().map(|policy| Opening {
-            service: policy.to.clone(),
-            stack: stack::name(&network.spec.labels).unwrap_or_default().to_owned(),
-            guard: Guard::Policy,
-            text: format!(
-                "policy {} for {} ends with network {}, and does not return with it",
-                policy.name, policy.to, network.spec.name
-            ),
-        }));
-    }
-    all
-}
-
-/// Returns warnings about the policies whose service is removed, perhaps for one of another name.
-pub(super) fn idle_policies(before: &State, after: &State) -> Vec<String> {
-    let idle = after.policies().filter(|(_, policy)| {
-        after.service_named(&policy.to).is_none() && before.service_named(&policy.to).is_some()
-    });
-    idle.map(|(_, policy)| {
-        format!("policy {} protects nothing without a service named {}", policy.name, policy.to)
-    })
-    .collect()
 }
 
 /// Returns a warning for each rule of a service that can match nothing.

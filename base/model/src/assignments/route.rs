@@ -101,7 +101,8 @@ impl State {
         // The ingress network is the last one of a task.
         let earlier = earlier
             .filter_map(|it| Some((*it.attachments.last()?, with_new_routes(&it.routes, &ports))));
-        let protected = service.spec.routes.iter().filter(|route| !route.basic_auth.is_empty());
+        let routes = self.served_routes(service);
+        let protected = routes.iter().filter(|route| !route.basic_auth.is_empty());
         let passwords = protected.filter_map(|route| {
             let secret = self.route_secret(&route.basic_auth)?;
             let salt = secret.id.to_string();
@@ -111,9 +112,9 @@ impl State {
             Some((route.basic_auth.clone(), (salt, hashes)))
         });
         RoutesItem {
-            routes: service.spec.routes.clone(),
             earlier: earlier.collect(),
             passwords: passwords.collect(),
+            routes,
             draining: own.spec.availability == crate::spec::Availability::Drain,
             proxy_protocol: self
                 .cluster()

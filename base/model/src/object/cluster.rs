@@ -190,4 +190,7 @@ pub struct Cluster {
     /// Times of the backups that removed nodes have made, which are still expected.
     #[serde(default, skip_serializing_if = "is_default")]
     pub former_backups: BTreeMap<String, BTreeSet<Time>>,
+    /// Whether the key that backups get from the root certificate has been shown to an administrator.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub backup_key_is_saved: bool,
 }

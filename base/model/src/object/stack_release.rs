@@ -4,9 +4,9 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{spec::ServiceSpec, time::Time};
+use crate::{id::NetworkId, schema::is_default, spec::ServiceSpec, time::Time};
 
-/// The objects of a stack after a deployment or rollback.
+/// The objects of a stack after a change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StackRelease {
     /// From 1.
@@ -22,8 +22,24 @@ pub struct StackRelease {
     /// Empty if unknown.
     #[serde(default)]
     pub actor: String,
+    /// Whether a single command has made it, which has replaced no task.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub adjusts: bool,
+    /// Whether the managers have made it by themselves, after a failure.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_automatic: bool,
+    /// The names of the networks in use. A stack that is deployed again gets new ones of these names.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub networks: BTreeMap<NetworkId, String>,
 }
 
 impl StackRelease {
+    /// Number of deployments and rollbacks in a history.
     pub const KEPT: usize = 10;
+    /// Number of other changes in a history.
+    pub const CHANGES_KEPT: usize = 20;
+
+    pub fn service(&self, name: &str) -> Option<&Arc<ServiceSpec>> {
+        self.services.iter().find(|spec| spec.name == name)
+    }
 }

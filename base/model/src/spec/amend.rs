@@ -5,7 +5,7 @@ use super::ServiceSpec;
 impl ServiceSpec {
     /// Repeats the change from `old` to `new` in the spec before the update. Its tasks still serve, and
     /// a rollback should undo only the update.
-    pub(crate) fn amend(&mut self, old: &Self, new: &Self) {
+    pub fn amend(&mut self, old: &Self, new: &Self) {
         if old.mode != new.mode {
             self.mode = new.mode;
         }

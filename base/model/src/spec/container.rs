@@ -175,6 +175,26 @@ pub enum AfterExit {
 }
 
 impl ContainerSpec {
+    /// Returns whether the image has a name that may mean another one tomorrow, or on another node.
+    pub fn needs_pin(&self) -> bool {
+        self.by_name && !self.image.starts_with(super::OCI_LAYOUT)
+    }
+
+    /// Returns whether it writes files that outlast it, and that it shares with no other program. A new
+    /// version may have converted them, so no rollback follows by itself.
+    pub fn writes_data(&self) -> bool {
+        self.mounts.iter().any(|mount| match mount {
+            Mount::Volume { access, labels, .. } => {
+                *access == super::Access::ReadWrite && !labels.contains_key(super::SHARED_LABEL)
+            }
+            Mount::Bind { access, source, .. } => {
+                *access == super::Access::ReadWrite
+                    && !crate::stack::ON_EVERY_HOST.contains(&source.as_str())
+            }
+            Mount::Tmpfs { .. } => false,
+        })
+    }
+
     /// Returns a spec with Docker's defaults for everything else.
     pub fn new(image: &str, args: &[&str]) -> Self {
         Self {

@@ -237,6 +237,9 @@ pub struct ServiceSpec {
     /// The container's hosts as a client of Docker's API wrote them, which is how it compares them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub host_lines: Vec<String>,
+    /// The objects that a client of Docker's API has left out, by their paths in its JSON.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub unsent: Vec<String>,
     /// The services with which this one has a volume in common, but not on purpose. The managers set it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub rivals: std::collections::BTreeSet<String>,
@@ -292,6 +295,7 @@ impl ServiceSpec {
             recreated: 0,
             unused_log: super::UnusedLog::default(),
             host_lines: Vec::new(),
+            unsent: Vec::new(),
             rivals: Default::default(),
             deployed: BTreeMap::new(),
         }
@@ -344,6 +348,7 @@ impl ServiceSpec {
             recreated: _,
             unused_log: _,
             host_lines: _,
+            unsent: _,
             rivals: _,
             deployed: _,
         } = self;

@@ -37,6 +37,9 @@ pub struct UpdateConfig {
     pub delay: Duration,
     pub order: UpdateOrder,
     pub failure_action: FailureAction,
+    /// Whether the user has chosen `Pause`, which is also the default.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub pause_is_stated: bool,
     /// Time after the start of a task in which its failure counts; `None`: until the update ends.
     #[serde(default, skip_serializing_if = "is_default")]
     pub monitor: Option<Duration>,
@@ -52,6 +55,7 @@ impl Default for UpdateConfig {
             delay: Duration::ZERO,
             order: UpdateOrder::StopFirst,
             failure_action: FailureAction::Pause,
+            pause_is_stated: false,
             monitor: None,
             max_failures_ppm: 0,
         }
@@ -63,6 +67,11 @@ impl UpdateConfig {
     pub const ALL_SLOTS: u32 = 1_000_000;
     /// Default time to watch a new task, as in Docker.
     pub const MONITOR: Duration = Duration::from_secs(5);
+
+    /// Returns whether the user has chosen another failure action than a rollback.
+    pub fn declines_rollback(&self) -> bool {
+        self.pause_is_stated || self.failure_action == FailureAction::Continue
+    }
 
     /// Returns whether the update goes on although `failed` of `slots` slots have failed.
     pub fn tolerates(&self, failed: usize, slots: usize) -> bool {

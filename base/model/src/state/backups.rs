@@ -19,6 +19,15 @@ impl State {
         self.backups_with(self.nodes().map(|node| &**node))
     }
 
+    /// Returns whether backups have a key of their own that nobody has been shown. Managers of the
+    /// previous release could not record that.
+    pub fn awaits_saving_of_backup_key(&self) -> bool {
+        self.level() >= crate::schema::LEVEL
+            && self
+                .cluster()
+                .is_some_and(|it| it.spec.autolock.is_none() && !it.backup_key_is_saved)
+    }
+
     /// Keeps the times of a node that is about to be removed: its backups have probably ended with it.
     pub(super) fn keep_backups(&mut self, id: NodeId) {
         let Some(node) = self.node(id) else { return };

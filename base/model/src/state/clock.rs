@@ -89,6 +89,8 @@ impl State {
         each!(it in host_certificates: it.times_mut());
         each!(it in bindings: [&mut it.meta.updated]);
         each!(it in stack_releases: it.iter_mut().map(|release| &mut release.time));
+        each!(it in stack_changes: it.iter_mut().map(|release| &mut release.time));
+        each!(it in route_moves: it.switched.iter_mut());
         each!(it in faults: [&mut it.ends]);
         each!(it in requests: [&mut it.at]);
     }

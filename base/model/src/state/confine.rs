@@ -196,6 +196,6 @@ impl State {
         stack: &'a str,
     ) -> impl Iterator<Item = &'a ServiceSpec> {
         let own = self.stack_services(stack).flat_map(|it| it.previous.iter().chain([&it.spec]));
-        own.chain(self.stack_releases(stack).iter().flat_map(|it| &it.services)).map(|it| &**it)
+        own.chain(self.stack_history(stack).into_iter().flat_map(|it| &it.services)).map(|it| &**it)
     }
 }

@@ -31,7 +31,7 @@ fn fields(old: &ServiceSpec, new: &ServiceSpec) -> String {
         labels registry_auth schedule networks endpoint_mode ports routes drain_timeout named_ports prefer_near rules restart
         placement reservations rollback update max_errors_ppm job_timeout readiness member_of
         primary_check primary_alias default_network in_project force_update;
-        name container mode unused_log host_lines rivals deployed recreated);
+        name container mode unused_log host_lines unsent rivals deployed recreated);
     let image = (&old.container.image, &old.container.image_pin)
         != (&new.container.image, &new.container.image_pin);
     let others = [image.then_some("image"), (old.mode != new.mode).then_some("replicas")];
@@ -212,6 +212,7 @@ impl State {
             Command::RevokeToken { .. } => {
                 Deed { detail: "revoked".to_owned(), ..plain("cluster join-token", "") }
             }
+            Command::SaveBackupKey => plain("cluster backup-key", ""),
             Command::RotateRoot { .. } => plain("cluster ca --rotate", ""),
             Command::PutUser { user } => {
                 of_user(self.user(&user.name).ok().map(|old| &**old), user)

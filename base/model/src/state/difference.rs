@@ -51,6 +51,22 @@ impl State {
         self.services.differences(&next.services)
     }
 
+    pub fn changed_secrets<'a>(&'a self, next: &'a Self) -> Vec<Pair<'a, crate::secret::Secret>> {
+        of_maps(&self.secrets, &next.secrets)
+    }
+
+    /// Returns this state with a changed service as it was, to judge that change beside all others.
+    #[must_use]
+    pub fn without_change(&self, change: &Pair<'_, Service>) -> Self {
+        let mut state = self.clone();
+        match (change.old, change.new) {
+            (Some(old), _) => state.services.insert_mut(old.id, Arc::clone(old)),
+            (None, Some(new)) => state.services.remove_mut(&new.id),
+            (None, None) => {}
+        }
+        state
+    }
+
     pub fn changed_tasks<'a>(&'a self, next: &'a Self) -> Vec<Pair<'a, Task>> {
         self.tasks.differences(&next.tasks)
     }

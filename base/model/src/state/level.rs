@@ -9,7 +9,7 @@ use crate::{
     object::{Node, NodeDescription},
     rejected::Rejected,
     schema::{self, LEVEL, Level, PREVIOUS, level_of, release},
-    spec::Role,
+    spec::{Role, ServiceSpec},
 };
 
 impl State {
@@ -52,6 +52,15 @@ impl State {
             let what = format!("{part} needs Weft {} on every node", release(LEVEL));
             Err(refusal(what, &self.holding_back(LEVEL)))
         })
+    }
+
+    /// Takes from a spec what only tells how it was written, as long as nodes of the previous release
+    /// take part. They would not understand it, and it is no reason to refuse the spec.
+    pub fn leave_out_remarks(&self, spec: &mut ServiceSpec) {
+        if self.level < LEVEL {
+            spec.update.pause_is_stated = false;
+            spec.unsent.clear();
+        }
     }
 
     /// Checks that a node can have a session.

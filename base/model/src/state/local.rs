@@ -142,16 +142,15 @@ fn find<'a, T>(
     all: impl Iterator<Item = &'a Arc<T>>,
     key: impl Fn(&'a Arc<T>) -> (String, &'a String),
 ) -> Result<&'a Arc<T>, Rejected> {
-    let lower = text.to_ascii_lowercase();
     let all: Vec<_> = all.map(|object| (key(object), object)).collect();
-    let by_id = all.iter().find(|((id, _), _)| *id == lower);
-    let by_name = || all.iter().find(|((_, name), _)| name.eq_ignore_ascii_case(text));
+    let by_id = all.iter().find(|((id, _), _)| id.eq_ignore_ascii_case(text));
+    let by_name = || all.iter().find(|((_, name), _)| *name == text);
     if let Some((_, object)) = by_id.or_else(by_name) {
         return Ok(object);
     }
     // The empty text is a prefix of every ID.
     let begins: Vec<_> =
-        all.iter().filter(|((id, _), _)| !lower.is_empty() && id.starts_with(&lower)).collect();
+        all.iter().filter(|((id, _), _)| !text.is_empty() && id.starts_with(text)).collect();
     match begins[..] {
         [] => Err(not_found(kind, text.chars().take(NAME_SHOWN).collect::<String>())),
         [(_, object)] => Ok(object),

@@ -81,15 +81,15 @@ impl State {
         mounted.filter_map(|other| other.claim).chain(recorded).find(|stack| *stack != own)
     }
 
-    /// Checks that a spec takes no volume of others, and records its rivals. `is_companion` tells the
+    /// Checks that a spec takes no volume of others, and returns its rivals. `is_companion` tells the
     /// services that are deployed together with it, or that can never run on the same node.
     /// `had_own_copy` tells those beside which the present spec writes another volume of the name.
     pub fn claim_volumes(
         &self,
-        spec: &mut ServiceSpec,
+        spec: &ServiceSpec,
         is_companion: &dyn Fn(&ServiceSpec) -> bool,
         had_own_copy: &dyn Fn(&ServiceSpec) -> bool,
-    ) -> Result<(), Rejected> {
+    ) -> Result<BTreeSet<String>, Rejected> {
         let present = self.service_named(&spec.name).map(|service| &*service.spec);
         // `State::permit` does this for users.
         for usage in usages(spec).filter(|_| self.grant().is_none()) {
@@ -131,8 +131,7 @@ impl State {
                 }
             }
         }
-        spec.rivals = rivals;
-        Ok(())
+        Ok(rivals)
     }
 
     /// Describes the volumes that a service shares by accident, each with a hint.
@@ -182,7 +181,7 @@ fn remedy(spec: &ServiceSpec, other: &ServiceSpec) -> String {
         Some(_) => {
             let flag = if spec.in_project { "--remove-orphans" } else { "--prune" };
             format!(
-                "to replace {name}: weft service rm {name}, or deploy with {flag}; if both may write it, mark it with `x-weft-shared: true`"
+                "to replace {name}: weft service rm {name}, or deploy with {flag}; if both may write it, mark it with `x-weft-shared: true`, or for Docker's client with the label `{SHARED_LABEL}: \"true\"`"
             )
         }
     }

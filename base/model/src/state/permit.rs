@@ -87,6 +87,11 @@ impl State {
             Command::RecordRelease { stack, .. } | Command::ForgetReleases { stack } => {
                 judge.deploys(Some(stack)).map(drop)
             }
+            // The service that gets the route is judged with its spec.
+            Command::MoveRoute { moving, .. } => {
+                let from = self.service_named(&moving.from);
+                judge.service(from.ok_or_else(|| not_found("service", &moving.from))?.id).map(drop)
+            }
             Command::CreateNetwork { spec, .. } => {
                 judge.new_object(&spec.name, &spec.labels)?;
                 of_network(spec).map_or(Ok(()), |what| Err(refusal(what, "")))
@@ -193,6 +198,7 @@ impl<'a> Judge<'a> {
             recreated: _,
             unused_log: _,
             host_lines: _,
+            unsent: _,
             rivals: _,
             deployed: _,
         } = spec;

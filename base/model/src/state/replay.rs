@@ -40,6 +40,10 @@ pub enum Rule {
     AmendedReleasesFail,
     /// A new cluster has the level of its founder.
     ClusterStartsAtItsLevel,
+    /// Each change of a stack is a release, and a release that has failed stays so.
+    EachChangeIsReleased,
+    /// By default, a task drains only while another one takes its clients.
+    DrainNeedsSuccessor,
 }
 
 /// Returns the level from which a rule holds.

@@ -67,6 +67,7 @@ impl State {
             cluster.root_rotation = None;
             cluster.root_certificate.clone_from(&rotation.certificate);
             cluster.root_key.clone_from(&rotation.key);
+            cluster.backup_key_is_saved = false;
             cluster.former_roots.push(rotation.former.clone());
             let excess = cluster.former_roots.len().saturating_sub(FORMER_ROOTS_MAX);
             cluster.former_roots.drain(..excess);

@@ -34,9 +34,12 @@ impl Node {
 }
 
 impl State {
+    /// Returns each route with the service that gets its requests.
     pub fn routes(&self) -> impl Iterator<Item = (&Arc<Service>, &Route)> {
-        self.publishing_services()
-            .flat_map(|it| it.spec.routes.iter().map(move |route| (it, route)))
+        self.publishing_services().flat_map(move |service| {
+            let routes = service.spec.routes.iter();
+            routes.filter_map(move |route| Some((service, self.as_served(service, route)?)))
+        })
     }
 
     /// Finds a route by `HOST[/PATH]`.
@@ -136,12 +139,9 @@ impl State {
         let others = || self.routes().filter(|(service, _)| Some(service.id) != own);
         for route in &spec.routes {
             let same = others().find(|(_, it)| it.host == route.host && it.path == route.path);
-            if let Some((service, _)) = same {
-                return Err(Rejected::Forbidden {
-                    what: format!("route {route} already exists"),
-                    why: format!("it leads to service {}", service.spec.name),
-                    hint: format!("choose another host or path, or: weft route rm {route}"),
-                });
+            let is_moving = self.route_move(route).is_some_and(|it| it.concerns(&spec.name));
+            if let Some((service, _)) = same.filter(|_| !is_moving) {
+                return Err(route_exists(route, spec, &service.spec));
             }
             let certificate =
                 if let RouteTls::Secret(name) = &route.tls { Some(name) } else { None };
@@ -205,5 +205,20 @@ impl State {
             });
         }
         Ok(())
+    }
+}
+
+fn route_exists(route: &Route, spec: &ServiceSpec, holder: &ServiceSpec) -> Rejected {
+    let stack = crate::stack::name(&spec.labels);
+    let hint = if stack.is_some() && stack == crate::stack::name(&holder.labels) {
+        let flag = if spec.in_project { "--remove-orphans" } else { "--prune" };
+        format!("if {} replaces {}, deploy with {flag}", spec.name, holder.name)
+    } else {
+        format!("choose another host or path, or: weft route rm {route}")
+    };
+    Rejected::Forbidden {
+        what: format!("route {route} already exists"),
+        why: format!("it leads to service {}", holder.name),
+        hint,
     }
 }

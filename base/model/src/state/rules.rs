@@ -17,12 +17,24 @@ impl State {
     /// Returns the rules that are enforced for a task.
     pub(crate) fn rules_of(&self, task: &Task) -> Option<Arc<NetworkRules>> {
         let mut rules = self.listed_rules(task);
+        if self.leaves_only_by_ingress(task) {
+            Arc::make_mut(rules.get_or_insert_default()).egress.get_or_insert_default();
+        }
         if task.container.is_confined() {
             let ports =
                 Vec::from_iter(task.container.listed(crate::team::NODE_PORTS).flat_map(str::parse));
             Arc::make_mut(rules.get_or_insert_default()).confine(&ports);
         }
         rules
+    }
+
+    /// Returns whether a task has only internal networks, but for the one that brings it visitors.
+    fn leaves_only_by_ingress(&self, task: &Task) -> bool {
+        let networks = || task.networks.iter().filter_map(|usage| self.network(usage.network));
+        let mut own = networks().filter(|network| !network.spec.ingress).peekable();
+        networks().any(|network| network.spec.ingress)
+            && own.peek().is_some()
+            && own.all(|network| network.spec.internal && network.spec.driver == Driver::Overlay)
     }
 
     /// Returns the rules of a namespace or machine that answers for a service. It has other ways out, so

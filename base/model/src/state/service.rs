@@ -131,6 +131,7 @@ impl State {
         }
         self.services.insert_mut(id, Arc::new(next));
         self.check_affinity(id)?;
+        self.end_route_moves(&spec.name);
         self.release_vips(&service.vips, vips);
         self.drop_unused_contents();
         Ok(Applied::of(id))
@@ -197,6 +198,7 @@ impl State {
             self.stop(task, Desired::Remove)?;
         }
         self.clear_service_of_externals(id);
+        self.end_route_moves(&service.spec.name);
         self.drop_unused_contents();
         self.release_vips(&service.vips, &Vips::new());
         Ok(Applied::of(id))

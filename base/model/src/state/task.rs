@@ -226,8 +226,16 @@ impl State {
 
     /// Returns how a task drains if it is told to stop now.
     fn drain_of(&self, task: &Task) -> Option<Drain> {
-        // No other task serves in the meantime, and the clients of a database never hang up.
         let timeout = self.drain_timeout(task.service).filter(|_| !self.holds_up_move(task))?;
+        // Without a successor the wait is an outage, and the clients of a database never hang up.
+        let service = self.service(task.service)?;
+        let goes_on = !service.stopped && service.spec.mode.replicas() != Some(0);
+        let has_successor =
+            goes_on && self.tasks_of(service.id).any(|it| it.id != task.id && it.is_ready());
+        let is_asked = service.spec.drain_timeout.is_some();
+        if self.follows(Rule::DrainNeedsSuccessor) && !is_asked && !has_successor {
+            return task.drain;
+        }
         let serves = task.is_live() && task.status.state == TaskState::Running;
         task.drain.or(serves.then_some(Drain {
             timeout,

@@ -136,6 +136,16 @@ impl State {
         {
             seen.stack_releases.insert_mut(name.clone(), Arc::clone(releases));
         }
+        for (name, releases) in
+            self.stack_changes.iter().filter(|(name, _)| grant.allows(Right::Read, Some(name)))
+        {
+            seen.stack_changes.insert_mut(name.clone(), Arc::clone(releases));
+        }
+        for (route, moving) in self.route_moves() {
+            if [&moving.from, &moving.to].iter().any(|name| seen.service_named(name).is_some()) {
+                seen.route_moves.insert_mut(route.clone(), Arc::clone(moving));
+            }
+        }
         seen
     }
 

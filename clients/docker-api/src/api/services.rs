@@ -7,8 +7,11 @@ use weft_docker_types::{
     objects,
     text::escape::shown,
 };
-use weft_operations::volumes::unnamed;
-use weft_proto::{v1, well_known::FieldMask};
+use weft_proto::{
+    facts::service::stack_of,
+    v1::{self, LookupPolicy},
+    well_known::FieldMask,
+};
 
 use crate::{Call, Error, Reply, Result, reply};
 
@@ -45,14 +48,17 @@ pub async fn list(call: &Call) -> Reply {
 }
 
 pub async fn inspect(call: &Call, name: &str) -> Reply {
-    reply::json(Service::new(&get(call, name).await?, View::Api(&networks(call).await?)))
+    let mut service = get(call, name).await?;
+    if call.query.flag("insertDefaults") {
+        service.spec.iter_mut().for_each(|spec| spec.unsent.clear());
+    }
+    reply::json(Service::new(&service, View::Api(&networks(call).await?)))
 }
 
 /// Applies the request to a spec. Returns whether the update is forced, and the warnings.
 async fn apply(call: &Call, spec: &mut v1::ServiceSpec) -> Result<(bool, Vec<String>)> {
-    let before = spec.container.as_ref().map(|container| container.image.clone());
     let old = spec.container.clone().unwrap_or_default();
-    let (force, mut warnings) =
+    let (force, warnings) =
         call.body_with_warnings(|body: ServiceSpec, report| body.apply(spec, report)).await?;
     keep_unknown(spec.container.get_or_insert_default(), &old, call.version);
     // `docker stack deploy` does not show the warnings for a new service.
@@ -66,23 +72,18 @@ async fn apply(call: &Call, spec: &mut v1::ServiceSpec) -> Result<(bool, Vec<Str
         attachment.network = "host".into();
     }
     spec.registry_credentials = super::registry::credentials(call)?;
-    let container = spec.container.get_or_insert_default();
-    if before.as_ref() != Some(&container.image) || (force && !container.image.contains('@')) {
-        let (image, credentials) = (container.image.clone(), spec.registry_credentials.clone());
-        let service = spec.name.clone();
-        let answer =
-            rpc!(call, service_images.resolve(ResolveImageRequest { image, credentials, service }))
-                .await?;
-        // Since version 1.30, clients ask the registry themselves and warn if that fails.
-        if answer.pin.is_none() || call.version < 30 {
-            warnings.extend(Some(answer.warning).filter(|warning| !warning.is_empty()));
-        }
-        container.image_pin = answer.pin;
-    }
-    let declared =
-        unnamed::declared(call.client(), container, spec.registry_credentials.clone()).await;
-    warnings.splice(..0, unnamed::warnings(&spec.name, &container.mounts, &declared));
     Ok((force, warnings))
+}
+
+/// Notes a service as one of the client's file, and returns all that are known of that.
+async fn deployed_with(call: &Call, spec: &v1::ServiceSpec) -> Vec<String> {
+    let Some(stack) = stack_of(spec) else { return Vec::new() };
+    let mut all = call.connection.deployed.lock().await;
+    let names = all.entry(stack.to_owned()).or_default();
+    if !names.contains(&spec.name) {
+        names.push(spec.name.clone());
+    }
+    names.clone()
 }
 
 fn add(warnings: &mut Vec<String>, mut notices: Vec<String>) {
@@ -95,8 +96,10 @@ pub async fn create(call: &Call) -> Reply {
     let name = format!("service-{}", Trunc::Yes.id(&request_id));
     let mut spec = v1::ServiceSpec { name, ..Default::default() };
     let (_, mut warnings) = apply(call, &mut spec).await?;
+    let (deployed_with, spec) = (deployed_with(call, &spec).await, Some(spec));
     let answer =
-        rpc!(call, services.create(CreateServiceRequest { spec: Some(spec), request_id })).await?;
+        rpc!(call, services.create(CreateServiceRequest { spec, deployed_with, request_id }))
+            .await?;
     let service = answer.service.unwrap_or_default();
     // `docker stack deploy` does not show the warnings for a new service.
     for notice in &service.notices {
@@ -125,6 +128,10 @@ pub async fn update(call: &Call, name: &str) -> Reply {
     }
     let mut spec = spec.unwrap_or_default();
     let (force, mut warnings) = apply(call, &mut spec).await?;
+    let deployed_with = deployed_with(call, &spec).await;
+    let is_tag = spec.container.iter().all(|container| !container.image.contains('@'));
+    let policy = if force && is_tag { LookupPolicy::Always } else { LookupPolicy::Unspecified };
+    let lookup = Some(v1::ImageLookup { policy: policy.into(), ..Default::default() });
     let (spec, update_mask) = (Some(spec), Some(FieldMask { paths: vec!["*".into()] }));
     let answer = change!(
         call,
@@ -134,6 +141,8 @@ pub async fn update(call: &Call, name: &str) -> Reply {
             spec,
             force,
             update_mask,
+            lookup,
+            deployed_with,
             refuse_if_stuck: false,
             // `docker stack deploy` replaces all labels, and with them the mark of the limits.
             keep_limits: true,

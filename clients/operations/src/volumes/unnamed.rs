@@ -1,11 +1,7 @@
 //! Finds the volumes without a name in the tasks of services. Most come from the image, so a spec
 //! alone does not show them.
 
-use std::{
-    collections::BTreeMap,
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use futures::{StreamExt as _, stream};
 use tokio::time::timeout;
@@ -13,7 +9,7 @@ use weft_client::Client;
 use weft_docker_types::json::container::show::is_anonymous;
 use weft_model::spec::{ROOTFS, unnamed_volume_warning};
 use weft_proto::{
-    facts::task::state_of,
+    facts::{task::state_of, volumes::unnamed_targets},
     v1::{self, TaskState},
 };
 
@@ -22,43 +18,14 @@ const PATIENCE: Duration = Duration::from_secs(3);
 const PARALLEL: usize = 50;
 
 /// Returns the paths that the image of a spec declares as volumes; none if it is not found.
-pub async fn declared(
-    client: &Client,
-    spec: &v1::ContainerSpec,
-    credentials: Option<v1::RegistryCredentials>,
-) -> Vec<String> {
+async fn declared(client: &Client, spec: &v1::ContainerSpec) -> Vec<String> {
     if spec.image.starts_with(ROOTFS) {
         return Vec::new();
     }
-    let pin = spec.image_pin.clone().filter(|pin| pin.image == spec.image);
-    let request = v1::ImageVolumesRequest { image: spec.image.clone(), pin, credentials };
+    let (image, pin) = (spec.image.clone(), spec.image_pin.clone());
+    let request = v1::ImageVolumesRequest { image, pin, credentials: None };
     let answer = timeout(PATIENCE, client.service_images().list_volumes(request)).await;
-    outside_of_configs(
-        spec,
-        answer.ok().and_then(Result::ok).map(|it| it.into_inner().paths).unwrap_or_default(),
-    )
-}
-
-/// Drops the declared paths at which a config has a directory, and a task therefore no volume.
-pub fn outside_of_configs(spec: &v1::ContainerSpec, mut paths: Vec<String>) -> Vec<String> {
-    paths.retain(|path| {
-        spec.configs
-            .iter()
-            .all(|it| !it.target.starts_with('/') || !Path::new(path).starts_with(&it.target))
-    });
-    paths
-}
-
-/// Returns the warnings for a container with these mounts, whose image declares these paths.
-pub fn warnings(service: &str, mounts: &[v1::Mount], declared: &[String]) -> Vec<String> {
-    let root = Path::new("/");
-    // The files of a volume with options are elsewhere.
-    let given = mounts.iter().filter(|it| is_anonymous(it) && it.volume_options.is_empty());
-    let added = declared.iter().map(|path| root.join(path).components().collect::<PathBuf>());
-    let added =
-        added.filter(|path| path != root && !mounts.iter().any(|it| Path::new(&it.target) == path));
-    let all = given.map(|it| it.target.clone()).chain(added.map(|it| it.display().to_string()));
-    all.map(|target| unnamed_volume_warning(service, &target)).collect()
+    answer.ok().and_then(Result::ok).map(|it| it.into_inner().paths).unwrap_or_default()
 }
 
 /// Returns the warnings for the containers that these tasks have now.
@@ -87,7 +54,11 @@ async fn of_task(client: &Client, task: v1::Task) -> Vec<String> {
         && !spec.image.starts_with(ROOTFS)
         && let Ok(Ok(found)) = timeout(PATIENCE, client.task_containers().get(request)).await
     {
-        return warnings(service, &found.into_inner().container.unwrap_or_default().mounts, &[]);
+        let mounts = found.into_inner().container.unwrap_or_default().mounts.into_iter();
+        // The files of a volume with options are elsewhere.
+        let unnamed = mounts.filter(|mount| is_anonymous(mount) && mount.volume_options.is_empty());
+        return unnamed.map(|mount| unnamed_volume_warning(service, &mount.target)).collect();
     }
-    warnings(service, &spec.mounts, &declared(client, &spec, None).await)
+    let targets = unnamed_targets(&spec, &declared(client, &spec).await);
+    targets.iter().map(|target| unnamed_volume_warning(service, target)).collect()
 }

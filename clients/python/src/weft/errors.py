@@ -264,7 +264,15 @@ class CertificateRevoked(PermissionDenied, reason="CERTIFICATE_REVOKED"):
 
 
 class OpensAccess(FailedPrecondition, reason="OPENS_ACCESS"):
-    """A rollback would allow more than the present restrictions."""
+    """The change lacks a restriction; to lift it, list `open-access` in the metadata entry `weft-allow`."""
+
+
+class OverwritesSecret(FailedPrecondition, reason="OVERWRITES_SECRET"):
+    """The secret was updated by hand; to replace it, list `overwrite-secrets` in `weft-allow`."""
+
+
+class ImageUnavailable(FailedPrecondition, reason="IMAGE_UNAVAILABLE"):
+    """The image of a service cannot be read."""
 
 
 class OtherCluster(PermissionDenied, reason="OTHER_CLUSTER"):

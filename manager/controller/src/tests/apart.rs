@@ -105,7 +105,7 @@ fn nodes(world: &World) -> [Option<NodeId>; 2] {
 fn update(world: &mut World, member: u8, change: impl FnOnce(&mut ServiceSpec)) -> bool {
     let mut spec = ServiceSpec::clone(&service(world, member).spec);
     change(&mut spec);
-    let is_accepted = writers::claim(&world.state, &mut spec, &|_| true).is_ok();
+    let is_accepted = writers::claim(&world.state, &spec, &crate::guards::Origin::History).is_ok();
     if is_accepted {
         world.apply(Command::UpdateService {
             id: id(member),

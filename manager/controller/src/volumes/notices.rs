@@ -225,15 +225,9 @@ fn left_behind(state: &State, service: &Service) -> Vec<String> {
 }
 
 /// Returns the notices for a service that is about to be removed.
-pub fn of_removed_service(state: &State, service: &Service) -> Vec<String> {
-    let kept = |volume: &String| {
-        let node = node_name(state, state.binding(volume)?.node);
-        Some(format!("volume {volume} stays on {node}, for any service that mounts it"))
-    };
+pub fn of_removed_service(service: &Service) -> Vec<String> {
     let name = &service.spec.name;
-    let deleted =
-        anonymous(&service.spec.container).map(|target| unnamed_volume_warning(name, target));
-    in_use(state, service).iter().filter_map(kept).take(MAX).chain(deleted).collect()
+    anonymous(&service.spec.container).map(|target| unnamed_volume_warning(name, target)).collect()
 }
 
 /// Returns the notices for a node whose spec has just been changed: the tasks that would have to

@@ -2,16 +2,20 @@
 //! beside an ending writer, but sees neither the writers of a share on other nodes, nor a task that
 //! an update is about to take the volume from.
 
-use std::{cell::OnceCell, collections::BTreeMap, sync::Arc};
+use std::{
+    cell::OnceCell,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use weft_model::{
     Rejected, Service, State, Task,
-    object::NodeState,
+    object::{NodeState, StackRelease},
     spec::{Access, ContainerSpec, Mount, ServiceSpec, VolumeScope},
 };
 
 use super::{apart, sharing};
-use crate::{constraints::covers, templates};
+use crate::{constraints::covers, guards::Origin, templates};
 
 /// Returns the names and targets of the volumes that a container writes, other than caches.
 fn written(container: &ContainerSpec) -> impl Iterator<Item = (&String, &String)> {
@@ -80,20 +84,25 @@ impl Leaving {
 }
 
 /// Checks the volumes of a spec that is about to be stored; see [`State::claim_volumes`].
-pub fn claim(
-    state: &State,
-    spec: &mut ServiceSpec,
-    is_deployed_with: &dyn Fn(&ServiceSpec) -> bool,
-) -> Result<(), Rejected> {
+pub(crate) fn claim(state: &State, spec: &ServiceSpec, origin: &Origin) -> Result<(), Rejected> {
+    super::path_twins::check(state, spec, &|other| are_together(state, spec, other, origin))?;
+    apart::check(state, spec)?;
+    rivals(state, spec, origin).map(drop)
+}
+
+/// Records in a spec the services with which it has a volume in common, but not on purpose.
+pub fn note_rivals(state: &State, spec: &mut ServiceSpec, origin: &Origin) {
     if spec.container.mounts.is_empty() {
         spec.rivals.clear();
-        return Ok(());
+    } else if let Ok(rivals) = rivals(state, spec, origin) {
+        spec.rivals = rivals;
     }
-    super::path_twins::check(state, spec, is_deployed_with)?;
-    apart::check(state, spec)?;
-    let own = spec.clone();
-    let is_companion =
-        |other: &ServiceSpec| is_deployed_with(other) || has_own_copies(state, &own, other);
+}
+
+fn rivals(state: &State, own: &ServiceSpec, origin: &Origin) -> Result<BTreeSet<String>, Rejected> {
+    let is_companion = |other: &ServiceSpec| {
+        are_together(state, own, other, origin) || has_own_copies(state, own, other)
+    };
     let had_own_copy = |other: &ServiceSpec| {
         let services = state.service_named(&own.name).zip(state.service_named(&other.name));
         services.is_some_and(|(present, other)| {
@@ -101,7 +110,21 @@ pub fn claim(
                 && !apart::have_met(state, present, other)
         })
     };
-    state.claim_volumes(spec, &is_companion, &had_own_copy)
+    state.claim_volumes(own, &is_companion, &had_own_copy)
+}
+
+/// Returns whether two specs are of one file, or have been in one release with the same volumes.
+fn are_together(state: &State, own: &ServiceSpec, other: &ServiceSpec, origin: &Origin) -> bool {
+    let Origin::Written(names) = origin else {
+        let has = |release: &StackRelease, now: &ServiceSpec| {
+            let then = release.service(&now.name);
+            then.is_some_and(|then| written(&then.container).eq(written(&now.container)))
+        };
+        let history = state.stack_history(weft_model::stack::name(&own.labels).unwrap_or_default());
+        return !own.is_rival_of(other)
+            && history.iter().any(|release| has(release, own) && has(release, other));
+    };
+    names.contains(&other.name)
 }
 
 /// Returns whether two services run on different nodes, and so write different volumes of one name.
@@ -113,37 +136,6 @@ pub fn has_own_copies(state: &State, spec: &ServiceSpec, other: &ServiceSpec) ->
     let mut common = spec.container.mounts.iter().filter(is_common);
     sharing::may_write_apart(state, spec, other)
         && !common.any(|mount| super::kinds::is_on_all_nodes(state, mount))
-}
-
-/// Like [`claim`], for a change of one service. Docker's client deploys a stack that way.
-pub fn claim_alone(state: &State, spec: &mut ServiceSpec) -> Result<(), Rejected> {
-    let present = state.service_named(&spec.name);
-    let stack = weft_model::stack::name(&spec.labels).map(str::to_owned);
-    claim(state, spec, &|other| {
-        stack.is_some()
-            && weft_model::stack::name(&other.labels) == stack.as_deref()
-            && present.is_none_or(|present| !present.spec.is_rival_of(other))
-    })
-}
-
-/// Like [`claim`], for a return to an earlier spec. A volume may have passed to another service since.
-pub fn claim_again(state: &State, spec: &mut ServiceSpec) -> Result<(), Rejected> {
-    let releases = state.stack_releases(weft_model::stack::name(&spec.labels).unwrap_or_default());
-    if releases.is_empty() {
-        return claim_alone(state, spec);
-    }
-    let own = spec.clone();
-    let is_same = |then: &ServiceSpec, now: &ServiceSpec| {
-        then.name == now.name && written(&then.container).eq(written(&now.container))
-    };
-    claim(state, spec, &|other| {
-        !own.is_rival_of(other)
-            && releases.iter().any(|release| {
-                [&own, other]
-                    .iter()
-                    .all(|now| release.services.iter().any(|then| is_same(then, now)))
-            })
-    })
 }
 
 /// Returns the other services that run the same program on a volume of `service`, as the old and

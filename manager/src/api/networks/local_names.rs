@@ -4,14 +4,14 @@
 use std::{collections::BTreeSet, pin::pin, sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream};
-use tonic::{Code, Request, Status};
+use tonic::{Code, Status};
 use weft_model::{Node, object::NodeDescription};
 use weft_proto::{
     convert::status::hinted,
     v1::{self, local_network_service_client::LocalNetworkServiceClient},
 };
 
-use crate::manager::Manager;
+use crate::{api::on_node, manager::Manager};
 
 /// Time for all nodes together to answer. One that does not must not block the cluster.
 const ANSWER: Duration = Duration::from_secs(2);
@@ -26,12 +26,14 @@ pub(in crate::api) async fn refuse_local_names(
     let state = manager.view();
     let mut new = names.to_vec();
     new.retain(|name| !state.networks().any(|it| it.spec.name.eq_ignore_ascii_case(name)));
-    let Some(own) = state.node(manager.node()).filter(|_| !new.is_empty()) else { return Ok(()) };
+    if new.is_empty() {
+        return Ok(());
+    }
     let mut calls = Vec::new();
     let is_small = state.nodes().nth(PARALLEL).is_none();
     let is_asked = |node: &Node| is_small || may_have(&node.description.local_networks, &new);
     for node in state.nodes().filter(|it| it.in_touch() && is_asked(it)) {
-        calls.push(networks_of(manager, own, node));
+        calls.push(networks_of(manager, node));
     }
     let answers = stream::iter(calls).buffer_unordered(PARALLEL);
     let mut answers = pin!(answers.take_until(tokio::time::sleep(ANSWER)));
@@ -54,16 +56,8 @@ fn may_have(known: &BTreeSet<String>, names: &[&str]) -> bool {
         || names.iter().any(|name| known.contains(&name.to_ascii_lowercase()))
 }
 
-/// Lists the networks of a node as `weft --node` does. A worker accepts the call only if a manager
-/// has forwarded it, so it goes to this manager's own port.
-async fn networks_of(
-    manager: &Manager,
-    own: &Node,
-    node: &Arc<Node>,
-) -> Option<(Arc<Node>, Vec<v1::Network>)> {
-    let line = manager.core.channels.node(&own.description.address.to_string(), own.id).ok()?;
-    let mut request = Request::new(v1::ListNetworksRequest::default());
-    request.metadata_mut().insert("weft-node", node.id.to_string().parse().ok()?);
+async fn networks_of(manager: &Manager, node: &Arc<Node>) -> Option<(Arc<Node>, Vec<v1::Network>)> {
+    let (line, request) = on_node::call(manager, node, v1::ListNetworksRequest::default())?;
     let answer = LocalNetworkServiceClient::new(line).list(request).await.ok()?;
     Some((Arc::clone(node), answer.into_inner().networks))
 }

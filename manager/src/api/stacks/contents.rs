@@ -50,6 +50,7 @@ impl Draft {
         } else if shared || request.no_recreate || present.spec.labels == spec.labels {
             return Ok(());
         }
+        let before = self.state.clone();
         if request.no_recreate && self.is_used_by_kept_service(&present) {
             // Routes, jobs and rollbacks take the newest content of a secret.
             if spec.kind == SecretKind::Secret {
@@ -59,7 +60,6 @@ impl Draft {
             spec.labels.insert(UNDEPLOYED_LABEL.to_owned(), (present.number + 1).to_string());
         }
         let note = if data.is_some() { "new content" } else { "labels" }.to_owned();
-        let before = self.state.clone();
         let rolls = |user: &Service| !request.no_recreate && !is_deployed(user);
         let (command, updates) =
             secrets::update(&before, &present, None, spec.labels, data, rolls)?;

@@ -4,7 +4,11 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use tonic::{Code, Status};
 use weft_manager_controller::{
-    crowding, hold, hosts, ids::IdSource, inherit, members, volumes::notices,
+    crowding, hold, hosts,
+    ids::IdSource,
+    inherit, members,
+    route_moves::{self, Fate},
+    volumes::notices,
 };
 use weft_model::{
     Command, Network, Service, State, Time,
@@ -24,8 +28,9 @@ use weft_proto::{
     well_known::FieldMask,
 };
 
-use super::{Draft, change, unknown_fields};
+use super::{Draft, change, routes::Heir, unknown_fields};
 use crate::{
+    admit::Origin,
     api::{
         by_hand,
         networks::{self, Allocated},
@@ -39,6 +44,7 @@ impl Draft {
     pub(super) fn deploy(
         &mut self,
         request: &v1::DeployStackRequest,
+        origin: &Origin,
         ids: &mut dyn IdSource,
         allocated: &Allocated,
     ) -> Result<(), Status> {
@@ -63,7 +69,17 @@ impl Draft {
         {
             self.adopt_hosts(project)?;
         }
-        let unpruned = self.state.clone();
+        let fate = |holder: &Service| {
+            let (name, stack) = (&holder.spec.name, stack::name(&holder.spec.labels));
+            if names.contains(&key("service", name)) {
+                if request.no_recreate { Fate::Untouched } else { Fate::Updated }
+            } else if stack == Some(&request.prune) && !request.left_out.contains(name) {
+                Fate::Removed
+            } else {
+                Fate::Untouched
+            }
+        };
+        self.move_routes(&Vec::from_iter(specs.iter().map(heir)), &fate)?;
         // A renamed service needs the ports of its predecessor.
         self.remove(&request.prune, |object| object.kind == "service" && obsolete(object))?;
         for wire in ordered_networks(request) {
@@ -77,7 +93,7 @@ impl Draft {
         }
         self.check_size()?;
         let before = self.state.clone();
-        self.services(&specs, request, ids)?;
+        self.services(&specs, request, services::Source::File(origin), ids)?;
         self.bind_hosts(request)?;
         self.start_deployed(&before, request)?;
         self.stage(&before, request)?;
@@ -108,9 +124,6 @@ impl Draft {
                 change.notices.extend(convert::port::passed_firewalls(&self.state, ports));
                 change.notices.extend(terms.take_if(|_| route_certificates::are_ordered(service)));
                 change.notices.extend(firewalls.take_if(|_| !service.spec.routes.is_empty()));
-                change.notices.extend((service.spec.routes.iter()).filter_map(|route| {
-                    routes::handover_gap(&unpruned, service, &route.to_string())
-                }));
             }
         }
         // Otherwise a client that meant to remove a setting would only print "No changes".
@@ -158,17 +171,12 @@ impl Draft {
         Ok(())
     }
 
-    /// Checks the routes of all services at the end, because secrets and routes change together.
-    pub(super) fn check_certificates(&mut self, before: &State, now: Time) -> Result<(), Status> {
-        for service in self.state.services().filter(|it| !it.spec.routes.is_empty()) {
-            route_certificates::check_service(before, &self.state, &service.spec, now)
-                .map_err(about("service", &service.spec.name))?;
-            let id = service.id.to_string();
-            if let Some(change) = self.changes.iter_mut().find(|change| change.id == id) {
+    pub(super) fn note_certificates(&mut self, now: Time) {
+        for change in self.changes.iter_mut().filter(|change| change.kind == "service") {
+            if let Some(service) = self.state.service_named(&change.name) {
                 change.notices.extend(route_certificates::notices(&self.state, service, now));
             }
         }
-        Ok(())
     }
 
     /// Refuses a deployment with an update that cannot begin.
@@ -230,10 +238,9 @@ impl Draft {
         &mut self,
         all: &[v1::ServiceSpec],
         request: &v1::DeployStackRequest,
+        source: services::Source<'_>,
         ids: &mut dyn IdSource,
     ) -> Result<(), Status> {
-        let in_file = all.iter().map(|wire| &wire.name).chain(&request.left_out).collect();
-        let source = services::Source::File(&in_file);
         let mut all: Vec<_> = all.iter().collect();
         // Given addresses and ports come before those that are chosen.
         all.sort_by_key(|wire| {
@@ -263,7 +270,9 @@ impl Draft {
         };
         check_owner(&present.spec.labels, &wire.labels, "choose another name")?;
         let force = deployment.recreate.contains(&wire.name);
-        let request = v1::UpdateServiceRequest { force, ..replacement(&present, wire.clone()) };
+        let mut wire = wire.clone();
+        wire.routes.extend(route_moves::leaving(&self.state, &present).map(convert::route::spec));
+        let request = v1::UpdateServiceRequest { force, ..replacement(wire.clone()) };
         if self.is_same_file_for_user(&present, &request, source) {
             return Ok(());
         }
@@ -335,12 +344,21 @@ pub(super) fn valid_networks(request: &v1::DeployStackRequest) -> Vec<NetworkSpe
     specs.flatten().filter(|spec| spec.check().is_ok()).collect()
 }
 
-/// Returns the update that replaces a whole spec. The pin stays unless there is a new one, so that
-/// an unreachable registry restarts nothing.
-fn replacement(present: &Service, mut spec: v1::ServiceSpec) -> v1::UpdateServiceRequest {
-    if let Some(container) = spec.container.as_mut().filter(|new| new.image_pin.is_none()) {
-        container.image_pin = convert::container::spec(&present.spec.container).image_pin;
+/// The decision reports invalid routes and ports.
+fn heir(wire: &v1::ServiceSpec) -> Heir<'_> {
+    Heir {
+        name: &wire.name,
+        routes: convert::route::specs_of(&wire.routes).unwrap_or_default(),
+        published_ports: wire
+            .ports
+            .iter()
+            .flat_map(|port| port.published_port.try_into())
+            .collect(),
     }
+}
+
+/// Returns the update that replaces a whole spec.
+fn replacement(spec: v1::ServiceSpec) -> v1::UpdateServiceRequest {
     // `*` alone would keep these settings when their keys are removed from the file.
     let paths = ["*", "named_ports", "prefer_near", "routes", "schedule"];
     let update_mask = Some(FieldMask { paths: paths.map(str::to_owned).into() });
@@ -375,7 +393,7 @@ fn names(request: &v1::DeployStackRequest) -> Result<BTreeSet<String>, Status> {
 }
 
 /// Puts the object in front of the message of an error.
-pub(super) fn about(kind: &str, name: &str) -> impl Fn(Status) -> Status {
+pub(in crate::api) fn about(kind: &str, name: &str) -> impl Fn(Status) -> Status {
     move |status| convert::details::with_subject(&status, format!("{kind} {name:.100}"))
 }
 

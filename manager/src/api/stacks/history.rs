@@ -28,7 +28,7 @@ enum Progress {
 }
 
 fn progress(state: &State, stack: &str) -> Option<Progress> {
-    let release = state.stack_releases(stack).last()?;
+    let release = *state.current_releases(stack).first()?;
     let of_service = |service: &Service| {
         let released = release.services.iter().find(|it| it.name == service.spec.name)?;
         // The update of a rotation says nothing about the release, unless it continues that of the release.
@@ -59,10 +59,10 @@ fn progress(state: &State, stack: &str) -> Option<Progress> {
 }
 
 /// Returns the releases of a stack that has some.
-pub(super) fn releases<'a>(state: &'a State, stack: &str) -> Result<&'a [StackRelease], Status> {
-    Some(state.stack_releases(stack)).filter(|all| !all.is_empty()).ok_or_else(|| {
+pub(super) fn releases<'a>(state: &'a State, stack: &str) -> Result<Vec<&'a StackRelease>, Status> {
+    Some(state.stack_history(stack)).filter(|all| !all.is_empty()).ok_or_else(|| {
         let hint = match state.stack_services(stack).next() {
-            Some(_) => "its history begins with the next deployment",
+            Some(_) => "its history begins with its next change",
             None => "weft stack ls",
         };
         hinted(Code::NotFound, format!("stack {stack:.100} has no releases"), Some(hint))
@@ -80,10 +80,11 @@ pub(super) fn to_wire(
     let restored = all[..all.len() - 1]
         .iter()
         .rposition(|release| has_failed && !release.failed && runs(state, state, release));
-    let one = |(at, release): (usize, &StackRelease)| {
+    let one = |(at, release): (usize, &&StackRelease)| {
         let word = match (at + 1 == all.len())
             .then(|| progress(state, stack).unwrap_or(Progress::Current))
         {
+            _ if release.services.is_empty() => "removed",
             None if restored == Some(at) => "current",
             None if !release.failed => "replaced",
             None | Some(Progress::Failed) => "failed",
@@ -92,10 +93,16 @@ pub(super) fn to_wire(
             Some(Progress::Current) if is_broken => "failed",
             Some(Progress::Current) => "current",
         };
+        // What a failed release has changed may never have run.
+        let before = all[..at].iter().rfind(|it| {
+            !it.failed || release.failed || release.restores.is_some() || release.is_automatic
+        });
         let changed = release
             .services
             .iter()
-            .filter(|spec| all[..at].last().is_none_or(|it| !it.services.contains(spec)));
+            .filter(|spec| before.is_none_or(|it| !it.services.contains(spec)));
+        let earlier = before.iter().flat_map(|it| &it.services);
+        let removed = earlier.filter(|spec| release.service(&spec.name).is_none());
         v1::StackRelease {
             number: release.number,
             user: release.actor.clone(),
@@ -104,6 +111,8 @@ pub(super) fn to_wire(
             restores: release.restores.unwrap_or(0),
             images: release.services.iter().map(|it| (it.name.clone(), image(it))).collect(),
             changed: changed.map(|it| it.name.clone()).collect(),
+            removed: removed.map(|it| it.name.clone()).collect(),
+            automatic: release.is_automatic,
         }
     };
     Ok(all.iter().enumerate().map(one).collect())
@@ -146,7 +155,10 @@ impl Draft {
                     objects.extend(last.objects.get(&key).map(|version| (key.clone(), *version)));
                 }
                 self.changes.iter_mut().for_each(|change| note_undone(change, last, &objects));
-            } else if has_changes && before.stack_services(stack).next().is_some() {
+            } else if has_changes
+                && before.stack_history(stack).is_empty()
+                && before.stack_services(stack).next().is_some()
+            {
                 // The first deployment after an upgrade can be rolled back, too.
                 self.commands.insert(0, self.record(&before, stack, None));
             }
@@ -163,8 +175,8 @@ impl Draft {
             None | Some(Progress::Current) => false,
             // A release that was given up halfway is no place to return to.
             Some(Progress::Paused | Progress::Updating) => !before
-                .stack_releases(stack)
-                .last()
+                .current_releases(stack)
+                .first()
                 .is_some_and(|last| runs(before, &self.state, last)),
             Some(Progress::Failed) => true,
         };
@@ -197,7 +209,12 @@ fn note_undone(change: &mut v1::StackChange, last: &StackRelease, present: &BTre
         || (change.kind == "service" && last.services.iter().any(|it| it.name == change.name));
     let before = match change.action() {
         StackAction::Create if was_released => "removed",
-        StackAction::Update if was_released && last.objects.get(&key) != present.get(&key) => {
+        // The guards refuse that for a secret.
+        StackAction::Update
+            if was_released
+                && change.kind != "secret"
+                && last.objects.get(&key) != present.get(&key) =>
+        {
             "updated"
         }
         _ => return,

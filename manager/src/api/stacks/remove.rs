@@ -2,7 +2,7 @@
 
 use tonic::Status;
 use weft_manager_controller::volumes::notices;
-use weft_model::{Command, Desired, State, secret::SecretKind, spec::ServiceSpec, stack};
+use weft_model::{Command, Desired, State, Task, secret::SecretKind, spec::ServiceSpec, stack};
 use weft_proto::v1::{StackAction, StackChange};
 
 use super::{Draft, change};
@@ -18,12 +18,20 @@ impl Draft {
             if !selected(&object) {
                 continue;
             }
-            let users = users(&self.state, &command);
+            if let Some(notice) = policies(&self.state, &command) {
+                object.set_action(StackAction::Unspecified);
+                object.note = "stays".to_owned();
+                object.notices = vec![notice];
+                // A client repeats the call while tasks stop.
+                self.changes.extend((!self.commands.is_empty()).then_some(object));
+                continue;
+            }
+            let users = users(&self.state, &command, &selected);
             if users.is_empty() {
                 if let Command::RemoveService { id } = &command
                     && let Some(service) = self.state.service(*id)
                 {
-                    object.notices = notices::of_removed_service(&self.state, service);
+                    object.notices = notices::of_removed_service(service);
                 }
                 self.apply(command, object)?;
             } else {
@@ -64,8 +72,40 @@ fn objects(state: &State, stack: &str) -> Vec<(Command, StackChange)> {
     all
 }
 
-/// Returns what uses the object of a removal.
-fn users(state: &State, removal: &Command) -> Vec<String> {
+/// Returns the notice for a network that stays, so that its policies hold when the stack returns.
+fn policies(state: &State, removal: &Command) -> Option<String> {
+    let Command::RemoveNetwork { id } = removal else { return None };
+    let network = state.network(*id)?;
+    let policy = &network.policies.first()?.name;
+    Some(format!(
+        "network {} stays, with its policy {policy}; to end it: weft policy rm {policy}",
+        network.spec.name
+    ))
+}
+
+/// Returns what uses the object of a removal. A service that hands its routes to one that stays is in use.
+fn users(
+    state: &State,
+    removal: &Command,
+    selected: &impl Fn(&StackChange) -> bool,
+) -> Vec<String> {
+    if let Command::RemoveService { id } = removal {
+        let name = state.service(*id).map(|service| &service.spec.name);
+        let stays = |heir: &str| {
+            state.service_named(heir).is_none_or(|heir| {
+                !selected(&StackChange {
+                    id: heir.id.to_string(),
+                    ..change(StackAction::Remove, "service", &heir.spec.name)
+                })
+            })
+        };
+        let moves = state
+            .route_moves()
+            .filter(|(_, it)| it.removes && Some(&it.from) == name && stays(&it.to));
+        return moves
+            .map(|(route, it)| format!("route {route}, until {} is ready", it.to))
+            .collect();
+    }
     let uses = |spec: &ServiceSpec| match removal {
         Command::RemoveNetwork { id } => spec.networks.iter().any(|usage| usage.network == *id),
         Command::RemoveSecret { id } => state.secret(*id).is_some_and(|it| it.is_used_by(spec)),
@@ -85,8 +125,15 @@ fn users(state: &State, removal: &Command) -> Vec<String> {
 }
 
 pub(super) fn stopping_tasks(state: &State, stack: &str) -> u32 {
+    let is_about_to = |task: &Task| {
+        state.route_moves().any(|(_, moving)| {
+            let heir = state.service_named(&moving.to);
+            moving.from == task.service_name
+                && heir.is_some_and(|heir| state.tasks_of(heir.id).any(|it| it.is_ready()))
+        })
+    };
     let stopping = state.tasks().filter(|task| {
-        task.desired != Desired::Running
+        (task.desired != Desired::Running || is_about_to(task))
             && !task.released
             && stack::name(&task.container.labels) == Some(stack)
             && task.node.and_then(|id| state.node(id)).is_some_and(|node| node.in_touch())

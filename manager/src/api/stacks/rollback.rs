@@ -7,10 +7,13 @@ use weft_manager_controller::{
     hold,
     hosts::{self, project},
     ids::IdSource,
-    volumes::{notices, writers},
+    release::has_begun,
+    rollback::{self, Restrictions},
+    route_moves::Fate,
+    volumes::notices,
 };
 use weft_model::{
-    Command, Service, ServiceId, State, Time, access,
+    Command, Service, ServiceId, State, Time,
     command::UpdateKind,
     object::StackRelease,
     secret::SecretKind,
@@ -21,7 +24,7 @@ use weft_proto::{
     v1::{self, StackAction},
 };
 
-use super::{Draft, change, deploy::about, history};
+use super::{Draft, change, deploy::about, history, routes::Heir};
 use crate::{
     api::{by_hand, owner, plan, route_certificates},
     resolve,
@@ -31,58 +34,58 @@ impl Draft {
     pub(super) fn roll_back(
         &mut self,
         request: &v1::RollbackStackRequest,
+        restrictions: Restrictions,
         ids: &mut dyn IdSource,
         now: Time,
     ) -> Result<v1::RollbackStackResponse, Status> {
         let (before, stack) = (self.state.clone(), &request.stack);
         let release = choose(&before, stack, request.release)?;
         let runs_at_once = |spec: &ServiceSpec| {
-            (spec.mode.is_job() && spec.schedule.is_none())
-                || before.service_named(&spec.name).is_some_and(|it| hold::is_awaited(&before, it))
+            let present = before.service_named(&spec.name);
+            let runs_once = (spec.mode.is_job() && spec.schedule.is_none())
+                || present.is_some_and(|it| hold::is_awaited(&before, it));
+            // A run that still waits must not begin after the rollback.
+            runs_once
+                && present.is_none_or(|it| {
+                    has_begun(&before, it) || before.tasks_of(it.id).all(|task| !task.is_live())
+                })
         };
         let mut specs =
             Vec::from_iter(release.services.iter().filter(|it| !runs_at_once(it)).cloned());
         let is_later = |name: &str| release.services.iter().all(|spec| spec.name != name);
         let mut kept = Vec::new();
         for later in before.stack_services(stack).filter(|service| is_later(&service.spec.name)) {
-            kept.extend(self.take_back(later, &specs)?);
+            kept.extend(self.take_back_ports(later, &specs)?);
         }
+        let is_foreign = |name: &str| before.stack_services(stack).all(|it| it.spec.name != name);
         for spec in specs.iter_mut().map(Arc::make_mut) {
-            kept.extend(self.state.leave_moved_routes(spec, &is_later));
+            find_again(&before, release, spec).map_err(about("service", &spec.name))?;
+            kept.extend(self.state.leave_moved_routes(spec, &is_foreign));
             kept.extend(route_certificates::keep_working(&before, spec, now));
-            if let Some(latest) =
-                access::latest_spec(&before, spec).filter(|_| request.keep_restrictions)
-            {
-                kept.extend(access::keep_restrictions(spec, latest));
-                before.keep_confined(spec);
-            }
+            kept.extend(rollback::adapt(&before, spec, restrictions));
         }
+        let heirs = Vec::from_iter(specs.iter().map(|spec| Heir {
+            name: &spec.name,
+            routes: spec.routes.clone(),
+            published_ports: Vec::new(),
+        }));
+        let fate = |holder: &Service| match specs.iter().any(|it| it.name == holder.spec.name) {
+            true => Fate::Updated,
+            false => Fate::Kept,
+        };
+        self.move_routes(&heirs, &fate)?;
         // A service gets a second try, because a later one may give up the port that it needs.
-        specs.retain(|spec| self.restore(spec, release, ids).is_err());
-        specs.iter().try_for_each(|it| {
-            self.restore(it, release, ids).map_err(about("service", &it.name))
-        })?;
+        specs.retain(|spec| self.restore(spec, ids).is_err());
+        specs
+            .iter()
+            .try_for_each(|it| self.restore(it, ids).map_err(about("service", &it.name)))?;
         for service in self.state.services().filter(|service| before.service(service.id).is_none())
         {
-            let second_writer = writers::twins(&self.state, service).find(|(other, _)| {
-                is_later(&other.spec.name)
-                    && !writers::has_own_copies(&self.state, &service.spec, &other.spec)
-            });
-            if let Some((other, volume)) = second_writer {
-                let other = &other.spec.name;
-                let message =
-                    format!("{} would write volume {volume} beside {other}", service.spec.name);
-                return Err(hinted(
-                    Code::FailedPrecondition,
-                    message,
-                    Some(&format!("weft service rm {other}")),
-                ));
-            }
             kept.extend(notices::of_service(&self.state, service));
             kept.extend(hosts::notices::of_service(&self.state, service));
         }
         plan::refuse_stuck_limits(&before, &self.state)?;
-        if !self.commands.is_empty() || before.stack_releases(stack).last() != Some(release) {
+        if !self.commands.is_empty() || before.stack_history(stack).last() != Some(&release) {
             self.apply_silently(self.record(&before, stack, Some(release.number)))?;
         }
         let notices = before.stack_services(stack).filter_map(|service| {
@@ -102,9 +105,9 @@ impl Draft {
         })
     }
 
-    /// Takes the routes and published ports of a release from a later service that does not serve, as after
-    /// a rename in a bad release. Returns a notice for each.
-    fn take_back(
+    /// Takes the published ports of a release from a later service that does not serve, as after a rename
+    /// in a bad release. Returns a notice for each.
+    fn take_back_ports(
         &mut self,
         later: &Service,
         released: &[Arc<ServiceSpec>],
@@ -132,15 +135,6 @@ impl Draft {
         }
         let mut spec = ServiceSpec::clone(&later.spec);
         let mut notices = Vec::new();
-        spec.routes.retain(|route| {
-            let mut earlier = released.iter().flat_map(|spec| &spec.routes);
-            let returns =
-                earlier.any(|other| (&other.host, &other.path) == (&route.host, &route.path));
-            notices.extend(
-                returns.then(|| format!("route {route} leaves {name}, which does not serve it")),
-            );
-            !returns
-        });
         for port in spec.ports.extract_if(.., |port| is_released(port)) {
             notices.push(format!("port {} leaves {name}, which does not serve", port.published));
         }
@@ -153,34 +147,10 @@ impl Draft {
         Ok(notices)
     }
 
-    fn restore(
-        &mut self,
-        released: &ServiceSpec,
-        release: &StackRelease,
-        ids: &mut dyn IdSource,
-    ) -> Result<(), Status> {
+    fn restore(&mut self, released: &ServiceSpec, ids: &mut dyn IdSource) -> Result<(), Status> {
         let (state, mut spec) = (&self.state, released.clone());
-        let present = state.service_named(&spec.name);
-        for usage in spec.container.secrets.iter_mut().filter(|it| it.kind == SecretKind::Secret) {
-            let newest = resolve::secret(state, usage.kind, &usage.source)?.newest();
-            // A content from which the service was rolled back would fail again.
-            let kept =
-                present.filter(|service| state.has_failed_with(&service.spec, newest)).and_then(
-                    |own| own.spec.container.secret_versions().find(|own| own.id == newest.id),
-                );
-            usage.version = Some(kept.unwrap_or(newest));
-        }
-        state.confine(&mut spec);
-        let is_released_with = |other: &ServiceSpec| {
-            release
-                .services
-                .iter()
-                .any(|then| then.name == other.name && !then.is_rival_of(released))
-        };
-        writers::claim(state, &mut spec, &is_released_with).map_err(|error| refused(&error))?;
-        let vips = state.choose_vips(&spec, &present.map(|it| it.vips.clone()).unwrap_or_default());
-        let vips = vips.map_err(|error| refused(&error))?;
-        let Some(present) = present else {
+        let Some(present) = state.service_named(&spec.name) else {
+            let vips = state.choose_vips(&spec, &Default::default()).map_err(|it| refused(&it))?;
             let (id, spec) = (ServiceId::from_bytes(ids.bytes()), Arc::new(spec));
             return self.apply(
                 Command::CreateService { id, spec, vips },
@@ -190,8 +160,7 @@ impl Draft {
         owner::check_owner(&present.spec.labels, &spec.labels, "remove it first")?;
         spec.force_update = present.spec.force_update;
         spec.recreated = present.spec.recreated;
-        project::carry_over(present, &mut spec);
-        spec.registry_auth = present.spec.registry_auth.clone().or(spec.registry_auth);
+        spec.registry_auth = spec.registry_auth.or_else(|| present.spec.registry_auth.clone());
         if spec == *present.spec || spec.differs_only_in_deployed(&present.spec) {
             return Ok(());
         }
@@ -199,13 +168,7 @@ impl Draft {
         change.fields = plan::changes(state, &present.spec, &spec);
         change.undone = by_hand::undone(state, &present.spec, &spec, &change.fields);
         change.notices.extend(former_secrets(&present.spec, &spec));
-        self.apply_silently(Command::UpdateService {
-            id,
-            expect: None,
-            spec: Arc::new(spec),
-            vips,
-            kind: UpdateKind::Rollback,
-        })?;
+        self.apply_silently(rollback::command(state, present, spec).map_err(|it| refused(&it))?)?;
         if let Some(service) = self.state.service(id) {
             change.notices.extend(notices::of_service(&self.state, service));
             change.notices.extend(hosts::notices::of_service(&self.state, service));
@@ -213,6 +176,34 @@ impl Draft {
         self.changes.push(v1::StackChange { id: id.to_string(), ..change });
         Ok(())
     }
+}
+
+/// Gives a released spec the present networks and secrets of its names. A stack that was removed and
+/// deployed again has new ones.
+fn find_again(state: &State, release: &StackRelease, spec: &mut ServiceSpec) -> Result<(), Status> {
+    let gone = |what: String| {
+        let hint = "deploy the files of that release";
+        hinted(Code::FailedPrecondition, format!("its {what} was removed since"), Some(hint))
+    };
+    for usage in spec.networks.iter_mut().filter(|usage| state.network(usage.network).is_none()) {
+        let name = release.networks.get(&usage.network).cloned().unwrap_or(usage.network.short());
+        let found = state.networks().find(|network| network.spec.name == name);
+        usage.network = found.ok_or_else(|| gone(format!("network {name}")))?.id;
+    }
+    let present = state.service_named(&spec.name);
+    for usage in &mut spec.container.secrets {
+        if usage.kind == SecretKind::Config {
+            state.secret_content(usage).map_err(|_| gone(format!("config {}", usage.source)))?;
+            continue;
+        }
+        let newest = resolve::secret(state, usage.kind, &usage.source)?.newest();
+        // A content from which the service was rolled back would fail again.
+        let failed = present.filter(|service| state.has_failed_with(&service.spec, newest));
+        let kept = failed
+            .and_then(|it| it.spec.container.secret_versions().find(|own| own.id == newest.id));
+        usage.version = Some(kept.unwrap_or(newest));
+    }
+    Ok(())
 }
 
 /// Returns a notice for each file that gets another secret, as after a rotation by a new name.
@@ -231,16 +222,20 @@ fn former_secrets(present: &ServiceSpec, restored: &ServiceSpec) -> Vec<String> 
 }
 
 fn choose<'a>(state: &'a State, stack: &str, number: u64) -> Result<&'a StackRelease, Status> {
-    let all = history::releases(state, stack)?;
+    let mut all = history::releases(state, stack)?;
     let missing = |what| hinted(Code::NotFound, what, Some(&format!("weft stack history {stack}")));
     if number > 0 {
-        return all
-            .iter()
-            .find(|it| it.number == number)
-            .ok_or_else(|| missing(format!("no such release: {number}")));
+        let release = all.into_iter().find(|it| it.number == number);
+        let release = release.ok_or_else(|| missing(format!("no such release: {number}")))?;
+        return Some(release)
+            .filter(|it| !it.services.is_empty())
+            .ok_or_else(|| missing(format!("release {number} is the removal of the stack")));
     }
+    // An automatic rollback has not undone the whole release, and scaling is undone with the one before.
+    all.retain(|release| !release.is_automatic);
+    let first = all.iter().skip(1).rfind(|it| !it.adjusts).or(all.last());
     // A second rollback goes further back, and not to the release that the first has left.
-    let mut origin = all.last().map_or(0, |it| it.number);
+    let mut origin = first.map_or(0, |it| it.number);
     while let Some(earlier) = all.iter().find(|it| it.number == origin).and_then(|it| it.restores) {
         origin = earlier;
     }
@@ -262,8 +257,11 @@ fn choose<'a>(state: &'a State, stack: &str, number: u64) -> Result<&'a StackRel
         })
     };
     let latest_before = |number: u64| {
-        all.iter().rfind(|release| {
-            release.number < number && !release.failed && !release.services.iter().any(is_on_trial)
+        all.iter().copied().rfind(|release| {
+            release.number < number
+                && !release.failed
+                && !release.services.is_empty()
+                && !release.services.iter().any(is_on_trial)
         })
     };
     repeated

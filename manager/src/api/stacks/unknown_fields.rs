@@ -32,8 +32,8 @@ pub(super) fn keep(state: &State, request: &v1::DeployStackRequest) -> Result<Co
             let present = || service::spec(&present.spec);
             kept.extend(level::keep_newer("ServiceSpec", spec, present, level));
         }
-        // No file sets it, so its author has nothing to remove.
-        kept.retain(|field| field != "in_project");
+        // No file sets these, so its author has nothing to remove.
+        kept.retain(|field| field != "in_project" && field != "unsent");
         kept.sort_unstable();
         kept.dedup();
         if !kept.is_empty() {

@@ -1,7 +1,5 @@
 //! Finds out who has sent a call, and whether they may.
 
-use std::time::Duration;
-
 use http::Request;
 use tonic::{Status, body::Body};
 use weft_identity::ConnectionInfo;
@@ -19,9 +17,6 @@ use crate::{
     },
     manager::Manager,
 };
-
-/// Time after its start in which a node gets its first assignments, if the cluster has a leader.
-const FIRST_SESSION: Duration = Duration::from_secs(10);
 
 /// The sender of a request, not yet authorized.
 pub(super) struct Sender {
@@ -49,32 +44,6 @@ pub(super) fn sender_of(
 }
 
 impl AuthorizationLayer {
-    /// Refuses a client certificate that was revoked while this node was off. Without a leader it passes
-    /// after a while, because its holder may need this node to repair the cluster.
-    pub(super) async fn check_revocation(
-        &self,
-        rule: &Rule,
-        sender: &Sender,
-    ) -> Result<(), Status> {
-        let Credential::Certificate {
-            holder: Holder::Client | Holder::Reader, name, serial, ..
-        } = &sender.origin.credential
-        else {
-            return Ok(());
-        };
-        let is_judged_here = sender.forwarder.is_none() && rule.place != CallTarget::Leader;
-        let Some(mut known) = self.managers.clone().filter(|_| is_judged_here) else {
-            return Ok(());
-        };
-        let confirmed = known.wait_for(|managers| managers.confirmed);
-        let _ = tokio::time::timeout_at(self.started + FIRST_SESSION, confirmed).await;
-        // The assignments may be newer than the state of this node's manager.
-        match (self.cluster_facts)().revoked.contains(serial) {
-            true => Err(Denied::Revoked { name: name.clone(), serial: serial.clone() }.into()),
-            false => Ok(()),
-        }
-    }
-
     /// Checks that a manager that calls this node still is one, and returns the signal for the end
     /// of that. The state of this node's own manager may be as old as the caller's.
     pub(super) async fn check_manager(
@@ -218,9 +187,8 @@ impl AuthorizationLayer {
         Ok(admit(rule, &sender.origin.credential, cluster.as_deref(), state)?)
     }
 
-    /// Refuses new calls over a connection whose certificate was signed by a root that was replaced
-    /// since. Open streams continue.
-    fn check_root(&self, credential: &Credential) -> Result<(), Denied> {
+    /// Refuses a connection whose certificate was signed by a root that was replaced since.
+    pub(super) fn check_root(&self, credential: &Credential) -> Result<(), Denied> {
         let Credential::Certificate { holder, name, root, .. } = credential else { return Ok(()) };
         let identity = self.identity.as_ref().and_then(|identity| identity());
         match identity.is_some_and(|live| live.is_former_root(root)) {

@@ -36,7 +36,7 @@ impl AuthorizationLayer {
         rule: &'static Rule,
         sender: &Sender,
         manager: Option<&Manager>,
-        demotion: Option<&EndSignal>,
+        lapse: Option<&EndSignal>,
         request: Request<Body>,
     ) -> Result<Own, Handled> {
         match (rule.place, manager) {
@@ -44,7 +44,7 @@ impl AuthorizationLayer {
                 self.route_to_leader(rule, sender, manager, request).await
             }
             (CallTarget::Named, Some(manager)) => {
-                self.route_by_name(rule, sender, manager, demotion, request).await
+                self.route_by_name(rule, sender, manager, lapse, request).await
             }
             (CallTarget::Manager | CallTarget::Node, Some(manager)) => {
                 let caller = self.by_own_manager(rule, sender, manager).map_err(answer)?;
@@ -90,7 +90,7 @@ impl AuthorizationLayer {
         rule: &'static Rule,
         sender: &Sender,
         manager: &Manager,
-        demotion: Option<&EndSignal>,
+        lapse: Option<&EndSignal>,
         mut request: Request<Body>,
     ) -> Result<Own, Handled> {
         let caller = self.by_state(rule, sender, manager).map_err(answer)?;
@@ -101,7 +101,7 @@ impl AuthorizationLayer {
                 rule,
                 &sender.origin.credential,
                 Some(manager),
-                demotion.cloned(),
+                lapse.cloned(),
                 request,
             );
             let response = to_node(&manager.core, &node, request, &sender.origin).await;

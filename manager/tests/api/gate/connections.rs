@@ -3,6 +3,7 @@
 use futures::FutureExt as _;
 use http_body::Frame;
 use http_body_util::{BodyExt as _, StreamBody};
+use weft_manager::admit::{Consent, admit_each};
 
 use super::*;
 use crate::support::wait_for;
@@ -83,8 +84,9 @@ async fn a_stream_of_an_unknown_manager_ends_when_the_state_is_newer_than_its_ce
     let mut stream = open(&members.gate(), raft).await.unwrap();
     assert_eq!(end_of(&mut stream), None);
     let now = SystemClock.now() + issued;
-    let proposal = Proposal { request: None, now, commands: Vec::new(), note: None };
-    members.node.manager().store().propose(proposal).await.unwrap();
+    let manager = members.node.manager();
+    let nothing = admit_each(&manager.view(), Vec::new(), now, &Consent::default()).unwrap();
+    manager.store().propose(nothing).await.unwrap();
     let code = wait_for("the end of the stream", || std::future::ready(end_of(&mut stream))).await;
     assert_eq!(code, Code::PermissionDenied);
 }

@@ -64,7 +64,7 @@ fn run(run_dir: &Path) -> io::Result<()> {
     // Makes this process the peer of new connections, so that the daemon can end it if it hangs.
     listen(&listener, Backlog::MAXCONN)?;
     listener.set_nonblocking(false)?;
-    confine(&weft_os::confine::GATEWAY, run_dir);
+    confine(&weft_os::confine::GATEWAY, run_dir)?;
     let (poller, wake) = (Poller::new()?, Arc::new(Wake::new()?));
     poller.watch(&*wake, ORDERS)?;
     let ((sender, orders), theirs) = (mpsc::channel(), Arc::clone(&wake));

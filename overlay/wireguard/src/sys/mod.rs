@@ -28,9 +28,10 @@ pub fn exit_on_panic() {
 }
 
 /// Gives up root where the host allows that. Elsewhere `weft doctor` names the process.
-pub fn confine(rights: &weft_os::confine::Rights, run_dir: &Path) {
-    if let Err(error) = rights.confine(run_dir) {
+pub fn confine(rights: &weft_os::confine::Rights, run_dir: &Path) -> io::Result<()> {
+    if let Some(warning) = rights.confine_on_host(run_dir)? {
         // Writing fails if the daemon that started this process is gone.
-        let _ = writeln!(io::stderr(), "warning: failed to give up root: {error}");
+        let _ = writeln!(io::stderr(), "warning: {warning}");
     }
+    Ok(())
 }

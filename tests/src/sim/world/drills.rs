@@ -132,7 +132,11 @@ impl World {
             Caller::new(&name, net, trace, expected, StdRng::from_rng(&mut self.random));
         let (wanted, (sender, answer)) = (Some(spec.clone()), oneshot::channel());
         let call = move |request_id| {
-            Call::CreateService(v1::CreateServiceRequest { spec: wanted.clone(), request_id })
+            Call::CreateService(v1::CreateServiceRequest {
+                spec: wanted.clone(),
+                request_id,
+                ..Default::default()
+            })
         };
         self.clients
             .spawn(async move { drop(sender.send(caller.call("create service", call).await)) });

@@ -47,6 +47,8 @@ pub enum ClusterCommand {
     Credentials(super::ListArgs),
     /// Back up the cluster state to a file
     Backup(BackupArgs),
+    /// Show the key that a restore needs
+    BackupKey(BackupKeyArgs),
     /// Restore a cluster from a backup
     Restore(RestoreArgs),
 }
@@ -246,6 +248,13 @@ pub struct ClientCertArgs {
     /// Output directory for NAME.crt, NAME.key and ca.crt
     #[arg(long, value_name = "DIR", default_value = ".")]
     pub dir: std::path::PathBuf,
+}
+
+#[derive(Debug, Args)]
+pub struct BackupKeyArgs {
+    /// Only display the key
+    #[arg(short, long)]
+    pub quiet: bool,
 }
 
 #[derive(Debug, Args)]

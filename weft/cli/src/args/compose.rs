@@ -103,9 +103,9 @@ pub enum ComposeCommand {
     Run(ComposeRunArgs),
     /// Like `up --no-start`
     Create(UpArgs),
-    /// Like `up --scale`, for the named services
+    /// Change the number of tasks of deployed services, and nothing else
     Scale {
-        /// Do not deploy the services that they depend on
+        /// Has no effect: no other service is changed
         #[arg(long)]
         no_deps: bool,
         #[arg(required = true, value_name = "SERVICE=N", value_parser = scale)]
@@ -337,7 +337,7 @@ pub struct UpArgs {
     pub menu: Option<bool>,
     #[command(flatten)]
     pub data: DataFlags,
-    /// Send registry credentials to the nodes
+    /// Also remove the credentials that the nodes have for a registry to which you are not logged in
     #[arg(long)]
     pub with_registry_auth: bool,
     /// Remove the services, networks, secrets and configs that the files no longer have

@@ -6,6 +6,7 @@ pub mod boolean;
 pub mod cluster;
 pub mod compose;
 pub mod connection;
+pub mod consent;
 pub mod container;
 pub mod context;
 pub mod device;

@@ -7,6 +7,7 @@ const STOP: &str = "use weft stop CONTAINER and weft start CONTAINER";
 const COMMANDS: &[(&str, &str, &str)] = &[
     ("compose", "kill", "weft compose stop, or weft kill $(weft compose ps -q SERVICE)"),
     ("compose", "images port", "weft stack services PROJECT"),
+    ("compose", "stats", "weft service stats PROJECT_SERVICE"),
     ("compose", "push", "weft compose build sends the images to the cluster"),
     ("compose", "pause unpause", "weft compose stop and weft compose start"),
     ("", "bake build builder buildx import", BUILD),

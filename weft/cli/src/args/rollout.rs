@@ -80,10 +80,10 @@ pub struct WaitArgs {
 /// What a rollback does with restrictions that the earlier release lacks.
 #[derive(Debug, Clone, Copy, Default, Args)]
 pub struct RestrictionArgs {
-    /// Keep the present rules and restrictions of routes where the earlier ones allow more
+    /// Keep the present rules and restrictions of routes where the earlier ones allow more (the default)
     #[arg(long)]
     pub keep_restrictions: bool,
-    /// Do not ask at a terminal before access is opened
+    /// The same as --open-access
     #[arg(short, long)]
     pub yes: bool,
 }

@@ -539,3 +539,10 @@ pub struct ServiceNames {
     #[arg(required = true, value_name = "SERVICE")]
     pub services: Vec<String>,
 }
+
+impl ServiceChanges {
+    /// Whether a flag names the rules, and so asks for what they then admit.
+    pub fn edits_rules(&self) -> bool {
+        self.settings.rules != Default::default() || self.rules != Default::default()
+    }
+}

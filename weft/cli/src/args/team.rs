@@ -136,7 +136,7 @@ pub struct AlertAddArgs {
     #[arg(long, conflicts_with = "format")]
     pub heartbeat: bool,
     /// Sign each message with a copy of this secret
-    #[arg(long, value_name = "SECRET")]
+    #[arg(long, value_name = "SECRET", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub sign_secret: Option<String>,
 }
 

@@ -39,7 +39,7 @@ pub async fn show_key(client: &Client, context: &mut Context<'_>) -> Result {
 }
 
 pub(super) async fn get(client: &Client, rotate: bool) -> Result<String> {
-    let request = v1::UnlockKeyRequest { rotate, request_id: request_id() };
+    let request = v1::UnlockKeyRequest { rotate, of_backups: false, request_id: request_id() };
     Ok(call!(client, "cluster unlock-key", cluster.unlock_key(request))?.key)
 }
 

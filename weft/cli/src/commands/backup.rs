@@ -2,18 +2,14 @@
 
 use std::{
     io::{self, Read as _, Write as _},
-    path::{Path, PathBuf},
+    path::Path,
 };
 
-use weft_client::{Client, once, text_file};
+use weft_client::{Client, once};
 use weft_identity::seal;
 use weft_proto::{convert::cluster::BACKUP_PART_BYTES, v1};
 
-use super::{
-    Context,
-    archive_file::{OutputFile, rename_synced},
-    autolock,
-};
+use super::{Context, archive_file::OutputFile, autolock, backup_keys};
 use crate::{
     args::cluster::{BackupArgs, RestoreArgs},
     error::{CliError, Result},
@@ -33,21 +29,24 @@ pub(super) async fn backup(
         file.extend(part.data);
         key = part.key;
     }
-    if !args.is_stream() {
-        store(&args.file, &file, &key, context)?;
-    } else {
-        if !key.is_empty() {
-            writeln!(context.err, "A restore needs this key: {key}")?;
-        }
-        if args.file == Path::new("-") {
-            context.out.write_all(&file).and_then(|()| context.out.flush())?;
-            return super::volume_backup::confirm(client, "", context).await;
-        }
-        std::fs::write(&args.file, &file).map_err(unwritten(&args.file))?;
+    // First, so that no backup exists without its key.
+    if !key.is_empty() {
+        backup_keys::keep(&key)?;
     }
+    if args.file == Path::new("-") {
+        context.out.write_all(&file).and_then(|()| context.out.flush())?;
+        return super::volume_backup::confirm(client, "", context).await;
+    }
+    let written = match args.is_stream() {
+        true => std::fs::write(&args.file, &file),
+        false => store(&args.file, &file),
+    };
+    written.map_err(|source| CliError::io(args.file.display(), source))?;
     super::volume_backup::confirm(client, "", context).await?;
     let about = match seal::is_sealed(&file) {
-        true if !key.is_empty() => "It is encrypted: store it and its key in different places.",
+        true if !key.is_empty() => {
+            "It is encrypted: a restore on another machine needs its key (weft cluster backup-key)."
+        }
         true => {
             "It is encrypted with the current unlock key: store that key as well (weft cluster unlock-key)."
         }
@@ -80,16 +79,14 @@ pub(super) async fn restore(
         return Err(CliError::refused(what, "the file is empty"));
     };
     if seal::is_sealed(&file) {
-        if args.file == Path::new("-") {
-            return Err(CliError::refused(what, "the backup is encrypted")
-                .or_hint("give a file name: the unlock key is read from standard input"));
-        }
-        // The file may be left from an older backup.
-        let opens = |text: &String| {
-            seal::key_of_text(text).is_some_and(|key| seal::open(&key, seal::BACKUP, &file).is_ok())
+        first.unlock_key = match backup_keys::find(&args.file, &file) {
+            Some(key) => key,
+            None if args.file == Path::new("-") => {
+                return Err(CliError::refused(what, "the backup is encrypted")
+                    .or_hint("give a file name: the key is read from standard input"));
+            }
+            None => autolock::read_key(context)?,
         };
-        let stored = key_files(&args.file).iter().flat_map(|it| text_file::read(it)).find(opens);
-        first.unlock_key = stored.map_or_else(|| autolock::read_key(context), Ok)?;
     }
     first.advertise_addr = args.addresses.advertise_addr;
     first.data_path_addr = args.addresses.data_path_addr;
@@ -104,30 +101,8 @@ pub(super) async fn restore(
     ))
 }
 
-/// Returns the path of the key of a backup that has its own, and the path of that key while the
-/// backup is being replaced.
-fn key_files(backup: &Path) -> [PathBuf; 2] {
-    [".key", ".key.next"].map(|ending| {
-        let mut path = backup.as_os_str().to_owned();
-        path.push(ending);
-        path.into()
-    })
-}
-
-/// Replaces a backup and its key. Whichever step fails, the key of the present backup is on the disk.
-fn store(path: &Path, backup: &[u8], key: &str, context: &mut Context<'_>) -> Result {
-    let mut output = OutputFile::create(path).map_err(unwritten(path))?;
-    output.file.write_all(backup).map_err(unwritten(path))?;
-    if key.is_empty() {
-        return output.finish().map_err(unwritten(path));
-    }
-    let [present, next] = key_files(path);
-    weft_proto::file::replace(&next, format!("{key}\n").as_bytes()).map_err(unwritten(&next))?;
-    output.finish().map_err(unwritten(path))?;
-    rename_synced(&next, &present).map_err(unwritten(&present))?;
-    context.line(&format!("Wrote {}. A restore needs this key.", present.display()))
-}
-
-fn unwritten(path: &Path) -> impl FnOnce(io::Error) -> CliError {
-    move |source| CliError::io(path.display(), source)
+fn store(path: &Path, backup: &[u8]) -> io::Result<()> {
+    let mut output = OutputFile::create(path)?;
+    output.file.write_all(backup)?;
+    output.finish()
 }

@@ -59,6 +59,7 @@ pub async fn run(client: &Client, command: ClusterCommand, context: &mut Context
             .await
         }
         ClusterCommand::Update(args) => update(client, &args, context).await,
+        ClusterCommand::BackupKey(args) => super::backup_keys::show(client, &args, context).await,
         ClusterCommand::Backup(args) => backup(client, &args, context).await,
         ClusterCommand::Restore(args) => restore(client, args, context).await,
         ClusterCommand::Reconnect { managers } => {

@@ -1,7 +1,7 @@
 //! Waits for services to converge, and prints their progress and the verdict.
 
 mod draw;
-mod jobs;
+pub mod failures;
 
 use futures::StreamExt as _;
 use weft_client::Client;
@@ -98,7 +98,7 @@ async fn report(
     }
     let ends =
         Vec::from_iter(services.iter().map(|followed| (&followed.tracker, followed.has_failed())));
-    jobs::explain_failure(client, &ends, context).await?;
+    failures::explain(client, &ends, context).await?;
     for failure in services.iter().filter_map(Followed::failure) {
         if let Some(earlier) = last.replace(verdict::error(failure)) {
             earlier.report(context.err);

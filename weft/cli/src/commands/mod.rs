@@ -8,6 +8,7 @@ pub mod attachments;
 mod audit;
 pub mod autolock;
 mod backup;
+mod backup_keys;
 pub mod binding;
 pub mod ca;
 pub mod capabilities;

@@ -39,13 +39,6 @@ pub(super) fn hold(context: &mut Context<'_>) {
     context.warnings.held.get_or_insert_default();
 }
 
-/// Drops the held warnings that begin with `start`.
-pub(super) fn withdraw(start: &str, context: &mut Context<'_>) {
-    if let Some(held) = &mut context.warnings.held {
-        held.retain(|text| !text.starts_with(start));
-    }
-}
-
 pub(super) fn release(context: &mut Context<'_>) -> Result {
     context.warnings.held.take().iter().flatten().try_for_each(|text| warn(text, context))
 }

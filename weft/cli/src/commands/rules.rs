@@ -68,6 +68,17 @@ pub(super) fn change(spec: &mut v1::ServiceSpec, given: &RuleChanges) -> Result 
 }
 
 fn parsed(flag: &str, parse: Parser, texts: &[String]) -> Result<Vec<String>> {
+    // In `db:80,443`, the second port would be taken for the name of a service.
+    for [rule, next] in texts.array_windows() {
+        if let Some((peer, _)) = rule.rsplit_once(':')
+            && parse(&format!("{peer}:{next}")).is_ok()
+            && !next.contains(['.', ':'])
+            && next.trim().starts_with(|first: char| first.is_ascii_digit())
+        {
+            return Err(CliError::usage(what(flag, next), "is a port without a peer")
+                .or_hint(format!("repeat the peer: {rule},{peer}:{next}")));
+        }
+    }
     let one =
         |text: &String| match parse(text).map(|rule| rule.to_string()) {
             Ok(word) if word == "all" || word == "none" => {

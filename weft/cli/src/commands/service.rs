@@ -10,13 +10,13 @@ use weft_docker_types::{
 };
 use weft_model::spec::UnusedLog;
 use weft_operations::condition;
-use weft_proto::{v1, well_known::FieldMask};
+use weft_proto::{convert::access::OPEN_ACCESS, v1, well_known::FieldMask};
 
 use super::{
     Context,
     converge::{self, Goal, Target},
     details,
-    image::{credentials, pin},
+    image::pin::{self, ImageOptions},
     logs, network,
     notices::{self, each_with_notices, print_notices, warn},
     service_actions, service_plan, service_spec, service_stats, style, unnamed_volumes,
@@ -87,16 +87,15 @@ fn random_name() -> String {
 async fn create(client: &Client, args: &ServiceCreateArgs, context: &mut Context<'_>) -> Result {
     let mut spec = service_spec::create(args, &random_name())?;
     let what = what("service create", &spec.name);
-    notices::hold(context);
     warn_of_unused(&spec, context)?;
-    let image = pin::image_of(&spec);
-    let missing = pin::Missing::of(&spec, args.wait.detach);
-    pin::resolve(client, &what, image, "", args.settings.pin, missing, context)
-        .await?
-        .apply(&mut spec);
-    unnamed_volumes::of_specs(client, std::slice::from_ref(&spec), context).await?;
-    notices::release(context)?;
-    let request = v1::CreateServiceRequest { spec: Some(spec), request_id: request_id() };
+    let options = ImageOptions::of_new(pin::image_of(&spec), args.settings.pin, context);
+    options.apply(&mut spec);
+    let request = v1::CreateServiceRequest {
+        spec: Some(spec),
+        lookup: Some(options.lookup),
+        deployed_with: Vec::new(),
+        request_id: request_id(),
+    };
     let answer = call!(client, &what, services.create(request))?;
     let service = answer.service.unwrap_or_default();
     context.line(&service.id)?;
@@ -110,19 +109,13 @@ fn warn_of_unused(spec: &v1::ServiceSpec, context: &mut Context<'_>) -> Result {
         .try_for_each(|warning| warn(&warning, context))
 }
 
-/// Names the volumes without a name that a service has, and those that it gets with a new spec.
+/// Names the volumes without a name that the tasks of a service have.
 async fn warn_of_unnamed(
     client: &Client,
     before: &v1::Service,
-    spec: &v1::ServiceSpec,
     context: &mut Context<'_>,
 ) -> Result {
     unnamed_volumes::of_services(client, vec![before.id.clone()], context).await?;
-    if before.running_tasks == 0
-        || before.spec.as_ref().is_some_and(|it| it.container != spec.container)
-    {
-        unnamed_volumes::of_specs(client, std::slice::from_ref(spec), context).await?;
-    }
     notices::release(context)
 }
 
@@ -315,6 +308,8 @@ fn update_request(
         keep_files: false,
         refuse_if_stuck: false,
         keep_limits: false,
+        lookup: None,
+        deployed_with: Vec::new(),
         pause_after: 0,
         schema_level: weft_proto::convert::level::LEVEL,
         update_mask: Some(FieldMask { paths: paths.collect() }),
@@ -329,6 +324,7 @@ struct Options {
     keep_files: bool,
     refuse_if_stuck: bool,
     pause_after: u32,
+    lookup: Option<v1::ImageLookup>,
 }
 
 /// Reads a service, changes its spec and writes it back, retrying if it was changed concurrently.
@@ -337,7 +333,7 @@ async fn change(
     client: &Client,
     command: &str,
     name: &str,
-    Options { force, keep_files, refuse_if_stuck, pause_after }: Options,
+    Options { force, keep_files, refuse_if_stuck, pause_after, lookup }: Options,
     change: impl Fn(&mut v1::ServiceSpec) -> Result,
     context: &mut Context<'_>,
 ) -> Result<(v1::Service, v1::Service)> {
@@ -347,12 +343,13 @@ async fn change(
         let mut spec = before.spec.clone().unwrap_or_default();
         change(&mut spec)?;
         if conflicts == 0 {
-            warn_of_unnamed(client, &before, &spec, context).await?;
+            warn_of_unnamed(client, &before, context).await?;
         }
         let request = v1::UpdateServiceRequest {
             keep_files,
             refuse_if_stuck,
             pause_after,
+            lookup: lookup.clone(),
             ..update_request(&before, spec, force)
         };
         let result = retry!(client, services.update(request)).await;
@@ -373,7 +370,8 @@ pub(super) async fn restart(
     name: &str,
     context: &mut Context<'_>,
 ) -> Result {
-    let options = Options { force: true, keep_files: true, refuse_if_stuck: true, pause_after: 0 };
+    let options =
+        Options { force: true, keep_files: true, refuse_if_stuck: true, ..Options::default() };
     change(client, command, name, options, |_| Ok(()), context).await.map(drop)
 }
 
@@ -400,6 +398,8 @@ async fn update(client: &Client, args: &ServiceUpdateArgs, context: &mut Context
     };
     let id_of =
         |name: &str| names.iter().find(|(_, known)| *known == name).map(|(id, _)| id.clone());
+    // These flags say what becomes of the rules.
+    let client = &client.allowing(changes.edits_rules().then_some(OPEN_ACCESS));
     notices::hold(context);
     let pinned = pin_update(client, args, context).await?;
     let mut given = v1::ServiceSpec::default();
@@ -410,8 +410,10 @@ async fn update(client: &Client, args: &ServiceUpdateArgs, context: &mut Context
         let mut spec = before.spec.clone().unwrap_or_default();
         pinned.apply(&mut spec);
         service_spec::update(&mut spec, changes, id_of)?;
-        warn_of_unnamed(client, &before, &spec, context).await?;
-        let request = update_request(&before, spec, changes.force);
+        warn_of_unnamed(client, &before, context).await?;
+        let lookup = Some(pinned.lookup);
+        let request =
+            v1::UpdateServiceRequest { lookup, ..update_request(&before, spec, changes.force) };
         return service_plan::print(client, &args.service, request, context).await;
     }
     // A command that waits would only fail later, and leave the update begun.
@@ -420,6 +422,7 @@ async fn update(client: &Client, args: &ServiceUpdateArgs, context: &mut Context
         keep_files: false,
         refuse_if_stuck: !args.wait.detach,
         pause_after: args.pause_after.unwrap_or(0),
+        lookup: Some(pinned.lookup.clone()),
     };
     let edit = |spec: &mut _| {
         pinned.apply(spec);
@@ -437,23 +440,23 @@ async fn pin_update(
     client: &Client,
     args: &ServiceUpdateArgs,
     context: &mut Context<'_>,
-) -> Result<pin::Pinned> {
-    let (flags, mut pinned) = (args.changes.settings.pin, pin::Pinned::default());
-    if let Some(image) = &args.changes.image {
-        let what = what("service update", &args.service);
-        let spec = get(client, "service update", &args.service).await?.spec.unwrap_or_default();
-        let missing = pin::Missing::of(&spec, args.wait.detach);
-        return pin::resolve(client, &what, image, &spec.name, flags, missing, context).await;
-    }
-    if flags.with_registry_auth {
-        let spec = get(client, "service update", &args.service).await?.spec.unwrap_or_default();
-        let own = credentials::of_image(pin::image_of(&spec), context);
-        pinned.credentials = Some(own.unwrap_or_default());
-    }
-    Ok(pinned)
+) -> Result<ImageOptions> {
+    let flags = args.changes.settings.pin;
+    Ok(match &args.changes.image {
+        Some(image) => ImageOptions::of_new(image, flags, context),
+        None if flags.with_registry_auth => {
+            let spec = get(client, "service update", &args.service).await?.spec.unwrap_or_default();
+            ImageOptions::of_present(pin::image_of(&spec), flags, context)
+        }
+        None => ImageOptions::default(),
+    })
 }
 
-async fn scale(client: &Client, args: &ServiceScaleArgs, context: &mut Context<'_>) -> Result {
+pub(super) async fn scale(
+    client: &Client,
+    args: &ServiceScaleArgs,
+    context: &mut Context<'_>,
+) -> Result {
     let mut scaled = Vec::new();
     let mut failed = None;
     for (name, replicas) in &args.scales {
@@ -482,20 +485,18 @@ async fn rollback(
     context: &mut Context<'_>,
 ) -> Result {
     let before = get(client, "service rollback", &args.service).await?;
-    if let Some(previous) = &before.previous_spec {
-        warn_of_unnamed(client, &before, previous, context).await?;
+    if before.previous_spec.is_some() {
+        warn_of_unnamed(client, &before, context).await?;
     }
-    let send = async |refuse_if_opens| {
-        let request = v1::RollbackServiceRequest {
-            service: before.id.clone(),
-            keep_restrictions: args.restrictions.keep_restrictions,
-            refuse_if_opens,
-            request_id: request_id(),
-        };
-        retry!(client, services.rollback(request)).await
+    let request = v1::RollbackServiceRequest {
+        service: before.id.clone(),
+        keep_restrictions: args.restrictions.keep_restrictions,
+        refuse_if_opens: false,
+        request_id: request_id(),
     };
-    let what = what("service rollback", &args.service);
-    let answer = super::guards::roll_back(client, &what, args.restrictions, send, context).await?;
+    let allowed = &super::guards::for_rollback(client, args.restrictions);
+    let answer =
+        call!(allowed, &what("service rollback", &args.service), services.rollback(request))?;
     context.line(&args.service)?;
     let after = answer.service.unwrap_or_default();
     wait_converged(client, after, Some(&before), Goal::Rollback, args.wait, context).await

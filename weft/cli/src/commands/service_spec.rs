@@ -48,6 +48,7 @@ pub fn create(args: &ServiceCreateArgs, name: &str) -> Result<v1::ServiceSpec> {
         ports: publish::all(&args.publish),
         routes: Vec::new(),
         host_lines: Vec::new(),
+        unsent: Vec::new(),
         named_ports: args.named_port.clone(),
         placement: is_placed.then(|| v1::Placement {
             constraints: args.constraint.clone(),

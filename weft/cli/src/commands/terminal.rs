@@ -13,8 +13,18 @@ use crate::error::{CliError, Result};
 
 /// Asks for confirmation on standard error. The default is no.
 pub fn confirm(context: &mut Context<'_>, warning: &str) -> Result<bool> {
-    write!(context.err, "{warning}\nAre you sure you want to continue? [y/N] ")?;
-    context.err.flush()?;
+    Ok(ask(context.err, warning)?)
+}
+
+/// Asks whether a step may be made that the managers have refused, because nobody has asked for it.
+pub fn allows(refusal: &tonic::Status) -> bool {
+    let text = weft_docker_types::text::escape::one_line(refusal.message());
+    ask(&mut io::stderr(), &format!("WARNING! {text}")).unwrap_or(false)
+}
+
+fn ask(err: &mut dyn io::Write, warning: &str) -> io::Result<bool> {
+    write!(err, "{warning}\nAre you sure you want to continue? [y/N] ")?;
+    err.flush()?;
     let mut answer = String::new();
     io::stdin().lock().read_line(&mut answer)?;
     Ok(matches!(answer.trim(), "y" | "Y" | "yes"))

@@ -1,42 +1,17 @@
-//! Warns of volumes without a name before a command starts or ends the tasks that have them.
+//! Warns of volumes without a name before a command ends the tasks that have them.
 
-use std::{
-    collections::{BTreeMap, btree_map::Entry},
-    time::Duration,
-};
+use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
 use weft_client::{Client, pages};
-use weft_image::name::ImageName;
 use weft_operations::volumes::unnamed;
 use weft_proto::v1;
 
-use super::{Context, MAX_PARALLEL, image::credentials, notices::warn_of_loss};
+use super::{Context, MAX_PARALLEL, notices::warn_of_loss};
 use crate::error::Result;
 
 /// Time for the list of tasks. If the managers do not answer, the command itself reports that.
 const PATIENCE: Duration = Duration::from_secs(3);
-
-/// Warns of the volumes that new tasks of these specs get.
-pub(super) async fn of_specs(
-    client: &Client,
-    specs: &[v1::ServiceSpec],
-    context: &mut Context<'_>,
-) -> Result {
-    let mut declared = BTreeMap::new();
-    for spec in specs {
-        let Some(container) = &spec.container else { continue };
-        let pin = container.image_pin.as_ref();
-        let key = (&container.image, pin.map(|pin| &pin.platforms));
-        if let Entry::Vacant(new) = declared.entry(key) {
-            new.insert(
-                unnamed::declared(client, container, credentials_for(container, context)).await,
-            );
-        }
-        warn_of_loss(unnamed::warnings(&spec.name, &container.mounts, &declared[&key]), context)?;
-    }
-    Ok(())
-}
 
 /// Warns of the volumes that the tasks of these services have.
 pub(super) async fn of_services(
@@ -71,14 +46,4 @@ async fn of_tasks(
     });
     let tasks = lists.buffered(MAX_PARALLEL).concat().await;
     warn_of_loss(unnamed::of_tasks(client, tasks).await, context)
-}
-
-/// Returns the user's credentials for an image that is pinned to a registry.
-pub(super) fn credentials_for(
-    container: &v1::ContainerSpec,
-    context: &Context<'_>,
-) -> Option<v1::RegistryCredentials> {
-    container.image_pin.as_ref().filter(|pin| !pin.digest.is_empty())?;
-    let name = ImageName::parse(&container.image).ok()?;
-    context.docker_config.as_ref()?.credentials(&name.host).ok()?.map(credentials::message)
 }

@@ -114,8 +114,8 @@ impl Process {
         setrlimit(Resource::RLIMIT_NOFILE, files, files)?;
         let sockets = File::open("/proc/self/net/unix")?;
         let mut answers = Answers::open(run_dir)?;
-        if let Err(error) = weft_os::confine::RESOLVER.confine(run_dir) {
-            answers.warning = Some(format!("failed to give up root: {error}"));
+        if let Some(warning) = weft_os::confine::RESOLVER.confine_on_host(run_dir)? {
+            answers.warning = Some(warning);
         }
         let terminate = SigSet::from(Signal::SIGTERM);
         terminate.thread_block()?;

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use weft_client::Client;
 use weft_image::{archive::Packed, config::ImageConfig, json, name::ImageName, platform::Platform};
-use weft_operations::volumes::unnamed::outside_of_configs;
 
 use weft_proto::v1;
 
@@ -71,11 +70,8 @@ pub(super) async fn build(
         for config in
             built[build].1.iter().flat_map(|it| json::from_slice::<ImageConfig>(&it.config))
         {
-            deployment
-                .declared
-                .entry(spec.name.clone())
-                .or_default()
-                .extend(outside_of_configs(container, config.config.volumes.into_keys().collect()));
+            let lookup = deployment.request.lookups.entry(spec.name.clone()).or_default();
+            lookup.volumes.get_or_insert_default().paths.extend(config.config.volumes.into_keys());
         }
         let ids = built[build].1.iter().map(|it| (it.platform.to_string(), it.id().to_string()));
         let (image, platforms) = (container.image.clone(), ids.collect());

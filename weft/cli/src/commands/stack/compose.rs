@@ -2,7 +2,6 @@
 
 mod archive;
 mod cp;
-mod defaults;
 mod down;
 mod fill;
 mod foreground;
@@ -33,9 +32,10 @@ use crate::{
             ComposeArgs, ComposeCommand, ComposeConfigArgs, DownArgs, ForegroundFlags,
             ProjectFlags, UpArgs,
         },
-        service::TaskLogFlags,
+        rollout::WaitArgs,
+        service::{ServiceScaleArgs, TaskLogFlags},
     },
-    commands::{Context, logs, service},
+    commands::{Context, converge::failures, logs, service},
     error::{CliError, Result},
     stack_file::Purpose,
 };
@@ -60,10 +60,12 @@ pub async fn run(client: &Client, args: ComposeArgs, context: &mut Context<'_>) 
         ComposeCommand::Create(args) => {
             Box::pin(up::run(client, source, &UpArgs { no_start: true, ..args }, context)).await
         }
-        ComposeCommand::Scale { no_deps, counts } => {
-            let services = counts.iter().map(|(key, _)| key.clone()).collect();
-            let args = UpArgs { no_deps, services, scale: counts, ..UpArgs::default() };
-            Box::pin(up::run(client, source, &args, context)).await
+        ComposeCommand::Scale { no_deps: _, counts } => {
+            let keys = Vec::from_iter(counts.iter().map(|(key, _)| key.clone()));
+            let names = deployed(client, source, &keys).await?.into_iter().map(|spec| spec.name);
+            let scales = names.zip(counts.iter().map(|(_, count)| *count)).collect();
+            let args = ServiceScaleArgs { scales, wait: WaitArgs { detach: false, quiet: false } };
+            Box::pin(service::scale(client, &args, context)).await
         }
         ComposeCommand::Build(args) => {
             Box::pin(images::build(client, source, &args, context)).await
@@ -90,8 +92,16 @@ pub async fn run(client: &Client, args: ComposeArgs, context: &mut Context<'_>) 
             for name in &names {
                 tasks.extend(life_cycle::tasks(client, name).await?);
             }
-            tasks.retain(|task| all || is_wanted(task));
-            service::print_tasks(client, tasks, &list, Resolve::unless(false), context).await
+            let failures = failures::unrepaired(&tasks);
+            tasks.retain(|task| {
+                all || is_wanted(task) || failures.iter().any(|it| it.id == task.id)
+            });
+            service::print_tasks(client, tasks, &list, Resolve::unless(false), context).await?;
+            context.out.flush()?;
+            for task in failures.iter().filter(|_| !list.quiet && list.format.is_none()) {
+                failures::print_last_lines(client, task, context).await?;
+            }
+            Ok(())
         }
         ComposeCommand::Logs { flags, no_log_prefix, services, index, .. } => {
             let names = Vec::from_iter(

@@ -1,24 +1,20 @@
 //! Sends a deployment to the managers, and waits for its services.
 
-use std::collections::{BTreeMap, btree_map::Entry};
+use std::collections::BTreeMap;
 
 use weft_client::{Client, request_id, retry};
 use weft_docker_types::text::escape::one_line;
 use weft_model::stack;
-use weft_operations::volumes::unnamed;
-use weft_proto::v1::{self, StackAction};
+use weft_proto::v1::{self, LookupPolicy, StackAction};
 
 use super::{print_made, remove, stack_of};
 use crate::{
-    args::{
-        image::PinArgs,
-        stack::{DeployFlags, ResolveImage},
-    },
+    args::stack::{DeployFlags, ResolveImage},
     commands::notices::{self, print_notices, warn},
     commands::{
         Context,
         converge::{self, Goal, Target},
-        image::pin,
+        image::{credentials, pin},
         route, service, service_plan, unnamed_volumes,
     },
     error::{CliError, Result},
@@ -35,7 +31,7 @@ pub async fn deploy(
     context: &mut Context<'_>,
 ) -> Result<Deployed> {
     let before = services(client, what).await?;
-    pin_images(client, &mut deployment, &before, flags, context).await?;
+    complete(client, what, &mut deployment, &before, flags, context).await?;
     send(client, what, deployment, before, flags, context).await
 }
 
@@ -48,23 +44,12 @@ pub(super) async fn finish(
     context: &mut Context<'_>,
 ) -> Result<v1::DeployStackRequest> {
     let mut request = std::mem::take(&mut deployment.request);
-    for spec in &request.services {
-        if let Some((container, paths)) =
-            spec.container.as_ref().zip(deployment.declared.get(&spec.name))
-        {
-            notices::warn_of_loss(
-                unnamed::warnings(&spec.name, &container.mounts, paths),
-                context,
-            )?;
-        }
-    }
     let touched = before.iter().filter(|(name, service)| {
         request.services.iter().any(|spec| spec.name == **name)
             || stack_of(service) == Some(&request.prune)
     });
     let touched = touched.map(|(_, service)| service.id.clone()).collect();
     unnamed_volumes::of_services(client, touched, context).await?;
-    unnamed_volumes::of_specs(client, &request.services, context).await?;
     notices::release(context)?;
     request.plan = flags.plan;
     request.pause_after = flags.pause_after.unwrap_or(0);
@@ -73,7 +58,7 @@ pub(super) async fn finish(
     Ok(request)
 }
 
-/// Like [`deploy`], with images that are pinned.
+/// Like [`deploy`], with a deployment that is [complete].
 pub(super) async fn send(
     client: &Client,
     what: &str,
@@ -85,10 +70,8 @@ pub(super) async fn send(
     let mut request = finish(client, &mut deployment, &before, flags, context).await?;
     request.request_id = request_id();
     let answer = retry!(client, stacks.deploy(request.clone()));
-    let refused = |status: tonic::Status| {
-        CliError::from(client.refused(deployment.origin(&status).unwrap_or(what), &status))
-    };
-    let v1::DeployStackResponse { changes, places, wait, .. } = answer.await.map_err(refused)?;
+    let answer = answer.await.map_err(|status| refused(client, what, &deployment, &status))?;
+    let v1::DeployStackResponse { changes, places, wait, .. } = answer;
     for place in places.iter().filter(|_| flags.plan || !flags.wait.quiet) {
         context.line(&one_line(place))?;
     }
@@ -100,6 +83,16 @@ pub(super) async fn send(
         false => print_made(changes, context)?,
     };
     Ok(Deployed { request, before, expected: wait.unwrap_or_default(), pruned, in_use })
+}
+
+/// Returns an error of the managers with the place in the files that it is about.
+fn refused(
+    client: &Client,
+    what: &str,
+    deployment: &Deployment,
+    status: &tonic::Status,
+) -> CliError {
+    client.refused(deployment.origin(status).unwrap_or(what), status).into()
 }
 
 /// Returns the changes by hand that a deployment undoes, and why a service would not start.
@@ -191,19 +184,17 @@ fn in_start_order(name: &str, rest: &mut Services, ordered: &mut Vec<(String, v1
     ordered.push((name, service));
 }
 
-/// Looks up each image once, so that services with the same image get the same digest.
-pub(super) async fn pin_images(
+/// Lets the managers pin the images, and add the defaults of the file's kind. Returns a line for each
+/// volume that has got a name.
+pub(super) async fn complete(
     client: &Client,
+    what: &str,
     deployment: &mut Deployment,
     before: &Services,
     flags: &DeployFlags,
     context: &mut Context<'_>,
-) -> Result {
-    let mut pins = BTreeMap::new();
-    let present =
-        deployment.request.services.iter().filter_map(|spec| before.get_key_value(&spec.name));
-    let present =
-        Services::from_iter(present.map(|(name, service)| (name.clone(), service.clone())));
+) -> Result<Vec<String>> {
+    let mut logins = BTreeMap::new();
     for spec in &mut deployment.request.services {
         let image = pin::image_of(spec).to_owned();
         let old = before.get(&spec.name).and_then(|old| old.spec.as_ref()).map(pin::image_of);
@@ -213,46 +204,35 @@ pub(super) async fn pin_images(
             let error = CliError::refused(&spec.name, "the service has no image yet");
             return Err(error.or_hint("add --build, or give the service an `image`"));
         }
-        let is_built = spec.container.as_ref().is_some_and(|it| it.image_pin.is_some());
-        let no_resolve_image =
+        let is_built = is_unbuilt || spec.container.iter().any(|it| it.image_pin.is_some());
+        let lookup = deployment.request.lookups.entry(spec.name.clone()).or_default();
+        lookup.set_policy(
             match deployment.policies.get(&spec.name).unwrap_or(&flags.resolve_image) {
-                _ if is_built || is_unbuilt => true,
-                ResolveImage::Always => false,
-                ResolveImage::Changed => old == Some(image.as_str()),
-                ResolveImage::Never => true,
-            };
-        let args = PinArgs { no_resolve_image, with_registry_auth: flags.with_registry_auth };
-        let missing = pin::Missing::of(spec, flags.wait.detach);
-        let service = fallback_service(&present, &spec.name, &image).to_owned();
-        let pinned = match pins.entry((image.clone(), service.clone(), no_resolve_image, missing)) {
-            Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(new) => new.insert(
-                pin::resolve(client, &image, &image, &service, args, missing, context).await?,
-            ),
-        };
-        // Without a pin in the request, a service keeps its own.
-        pinned.pin.take_if(|_| no_resolve_image);
-        pinned.apply(spec);
+                _ if is_built => LookupPolicy::Never,
+                ResolveImage::Always => LookupPolicy::Always,
+                ResolveImage::Changed => LookupPolicy::Unspecified,
+                ResolveImage::Never => LookupPolicy::Never,
+            },
+        );
+        if !is_built && !image.starts_with(weft_model::spec::ROOTFS) {
+            let login =
+                logins.entry(image).or_insert_with_key(|it| credentials::of_image(it, context));
+            lookup.credentials.clone_from(login);
+        }
+        if flags.with_registry_auth {
+            // An empty message removes what the service has.
+            spec.registry_credentials = Some(lookup.credentials.clone().unwrap_or_default());
+        } else if deployment.passes_logins {
+            spec.registry_credentials.clone_from(&lookup.credentials);
+        }
     }
-    Ok(())
-}
-
-/// Returns the service whose image stands in if the registry does not answer. It is the same for a whole
-/// stack, so that one lookup serves it; only a user's service with a built image has its own.
-fn fallback_service<'a>(present: &'a Services, name: &'a str, image: &str) -> &'a str {
-    let container = |service: &'a v1::Service| service.spec.as_ref()?.container.as_ref();
-    let has_own = |old: &v1::ContainerSpec| {
-        old.labels.contains_key(weft_model::team::CONFINED)
-            && old.image_pin.as_ref().is_some_and(|pin| pin.digest.is_empty())
-    };
-    if present.get(name).and_then(container).is_some_and(has_own) {
-        return name;
-    }
-    let same = present.iter().find(|(_, service)| {
-        container(service)
-            .is_some_and(|old| old.image == image && old.image_pin.is_some() && !has_own(old))
-    });
-    same.map_or("", |(name, _)| name)
+    // The contents may be large, and no spec depends on them.
+    let secrets = std::mem::take(&mut deployment.request.secrets);
+    let answer = retry!(client, stacks.complete(deployment.request.clone())).await;
+    let answer = answer.map_err(|status| refused(client, what, deployment, &status))?;
+    deployment.request = v1::DeployStackRequest { secrets, ..answer.request.unwrap_or_default() };
+    notices::warn_of_loss(answer.notices, context)?;
+    Ok(answer.volumes)
 }
 
 fn print_planned(change: &v1::StackChange, context: &mut Context<'_>) -> Result {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use weft_client::{Client, call, request_id, retry};
+use weft_client::{Client, call, request_id};
 use weft_docker_types::{
     filter::Filters,
     json::SHORT_ID,
@@ -54,13 +54,14 @@ pub(super) async fn list(
 fn row(release: &v1::StackRelease, args: &StackListArgs) -> Row {
     let joined = |texts: BTreeSet<String>| Vec::from_iter(texts).join(",");
     let prefix = format!("{}_", args.stack);
-    let changed =
-        release.changed.iter().map(|name| name.strip_prefix(&prefix).unwrap_or(name).to_owned());
+    let key = |name: &String| name.strip_prefix(&prefix).unwrap_or(name).to_owned();
+    let removed = release.removed.iter().map(|name| format!("-{}", key(name)));
+    let changed = release.changed.iter().map(key).chain(removed);
     let restores = Some(release.restores).filter(|number| *number > 0);
     let mut row = Row::new([
         ("Release", release.number.to_string()),
         ("Time", time::rfc3339(release.time.as_ref())),
-        ("User", release.user.clone()),
+        ("User", if release.automatic { "(automatic)".to_owned() } else { release.user.clone() }),
         ("State", release.state.clone()),
         ("Changed", joined(changed.collect())),
         ("Images", joined(release.images.values().cloned().collect())),
@@ -89,18 +90,16 @@ pub(super) async fn rollback(
     let before = services_of(client, &what, stack).await?;
     unnamed_volumes::of_services(client, before.iter().map(|it| it.id.clone()).collect(), context)
         .await?;
-    let send = async |asks: bool| {
-        let request = v1::RollbackStackRequest {
-            stack: stack.clone(),
-            release: args.release.unwrap_or(0),
-            plan: args.plan,
-            keep_restrictions: args.restrictions.keep_restrictions,
-            refuse_if_opens: asks && !args.plan,
-            request_id: request_id(),
-        };
-        retry!(client, stacks.rollback(request)).await
+    let request = v1::RollbackStackRequest {
+        stack: stack.clone(),
+        release: args.release.unwrap_or(0),
+        plan: args.plan,
+        keep_restrictions: args.restrictions.keep_restrictions,
+        refuse_if_opens: false,
+        request_id: request_id(),
     };
-    let answer = guards::roll_back(client, &what, args.restrictions, send, context).await?;
+    let allowed = &guards::for_rollback(client, args.restrictions);
+    let answer = call!(allowed, &what, stacks.rollback(request))?;
     // The answer to a retry is empty.
     if answer.release > 0 {
         context.line(&format!("Release {} of {stack}", answer.release))?;

@@ -38,7 +38,7 @@ pub(super) async fn of_stack(
     };
     let mut deployment = files::deployment(&args, context)?;
     let before = deploy::services(client, WHAT).await?;
-    deploy::pin_images(client, &mut deployment, &before, &args.flags, context).await?;
+    deploy::complete(client, WHAT, &mut deployment, &before, &args.flags, context).await?;
     print(client, deployment, &before, &args.flags, context).await
 }
 

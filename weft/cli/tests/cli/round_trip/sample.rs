@@ -365,6 +365,7 @@ pub fn services() -> [v1::ServiceSpec; 3] {
         mode: mode(service_mode::Mode::Replicated(service_mode::Replicated { replicas: 3 })),
         networks: vec![v1::NetworkAttachmentSpec { network: "back".into(), aliases: list("www") }],
         schedule: None,
+        unsent: Vec::new(),
         endpoint_mode: v1::EndpointMode::Dnsrr.into(),
         ports: ports(),
         drain_timeout: seconds(7),

@@ -22,7 +22,7 @@ use crate::{
     },
     commands::{
         Context,
-        notices::{self, warn},
+        notices::warn,
         stack::{remove, services_of},
         terminal, unnamed_volumes,
     },
@@ -63,7 +63,6 @@ pub(super) async fn remove_stopped(
     let members = services_of(client, "compose rm", &project).await?.into_iter().map(Member::from);
     let selection = Selection::Files { active: named.clone(), inactive: BTreeSet::new() };
     let plan = Plan::new(members.collect(), &selection, &named, false);
-    notices::hold(context);
     carry_out(client, &project, &plan, context).await?;
     let Some(project) = &files else { return Ok(()) };
     let choice = volumes::Choice {
@@ -113,10 +112,6 @@ pub(super) async fn run(
             false => "the files lack it; see --remove-orphans",
         };
         warn(&format!("{} stays, because {why}", member.spec.name), context)?;
-    }
-    if args.volumes {
-        // The managers report that the volumes stay, which is not yet known.
-        notices::hold(context);
     }
     carry_out(client, &project, &plan, context).await?;
     match files {

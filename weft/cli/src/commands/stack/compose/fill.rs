@@ -9,13 +9,10 @@ use std::{collections::BTreeSet, io::IsTerminal as _};
 
 use weft_client::{Client, call, request_id};
 use weft_docker_types::text::{escape::one_line, size};
-use weft_model::stack;
+use weft_model::stack::{self, SLOT};
 use weft_proto::{facts::service::replicas, v1};
 
-use super::{
-    defaults::SLOT,
-    mounts::{Directory, mounts_of},
-};
+use super::mounts::{Directory, mounts_of};
 use crate::{
     args::compose::DataFlags,
     commands::{Context, notices::warn, terminal, volume_backup},

@@ -1,4 +1,4 @@
-//! `weft compose build` and `pull`, and the images that `up` takes from them.
+//! `weft compose build` and `pull`, whose images the next `up` takes.
 
 use std::collections::BTreeMap;
 
@@ -14,12 +14,11 @@ use super::{
 use crate::{
     args::{
         compose::{BuildArgs, PullArgs},
-        image::PinArgs,
         stack::ResolveImage,
     },
     commands::{
         Context,
-        image::pin,
+        image::{credentials, pin},
         notices::warn,
         stack::{build, deploy, files::with_warnings},
     },
@@ -101,13 +100,16 @@ async fn look_up(
     image: &str,
     context: &mut Context<'_>,
 ) -> Result<v1::ImagePin> {
-    let args = PinArgs { no_resolve_image: false, with_registry_auth: false };
-    let found = pin::resolve(client, service, image, "", args, pin::Missing::Warn, context).await?;
+    let credentials = credentials::of_image(image, context);
+    let request =
+        v1::ResolveImageRequest { image: image.to_owned(), credentials, service: String::new() };
+    let found = call!(client, service, service_images.resolve(request))?;
     let missing = || {
-        CliError::refused(service, format!("cannot pull {image}"))
+        let why = if found.warning.is_empty() { "it is in no registry" } else { &found.warning };
+        CliError::refused(service, format!("cannot pull {image}: {why}"))
             .or_hint("check the name, or log in: weft login")
     };
-    found.pin.filter(|pin| !pin.digest.is_empty()).ok_or_else(missing)
+    found.pin.clone().filter(|pin| !pin.digest.is_empty()).ok_or_else(missing)
 }
 
 /// Returns all active services, and the names of those that the command is about.
@@ -174,15 +176,4 @@ pub(super) fn policies(
         all.insert(compose_name(&project.name, key), policy);
     }
     all
-}
-
-/// Gives the services that would keep their image the one of the last `pull` or `build`.
-pub(super) fn take_next(request: &mut v1::DeployStackRequest, before: &deploy::Services) {
-    for spec in &mut request.services {
-        let container = spec.container.get_or_insert_default();
-        let next = before.get(&spec.name).and_then(|service| service.next_image.as_ref());
-        if container.image_pin.is_none() {
-            container.image_pin = next.filter(|pin| pin.image == container.image).cloned();
-        }
-    }
 }

@@ -40,6 +40,11 @@ impl Use<'_> {
     fn writes(&self) -> bool {
         !self.node.flag("read_only")
     }
+
+    /// Returns whether the file says so, with `rw` or `read_only: false`.
+    fn asks_to_write(&self) -> bool {
+        self.writes() && !self.node.text_of("read_only").is_empty()
+    }
 }
 
 /// A directory of the project that a volume stands for.

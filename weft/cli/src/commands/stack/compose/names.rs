@@ -2,10 +2,9 @@
 
 use std::path::{Component, Path, PathBuf};
 
-use sha2::{Digest as _, Sha256};
+use weft_model::stack::STEM_MAX;
+pub(super) use weft_model::stack::derived_name;
 
-/// Length at which a derived name is cut, before its hash.
-const STEM_MAX: usize = 55;
 /// Number of words of a name from which its path is not searched for.
 const WORDS_MAX: usize = 6;
 
@@ -16,21 +15,6 @@ pub(super) fn relative(path: &Path, base: &Path) -> String {
     PathBuf::from_iter(here.into_iter().chain(up).chain(path.components().skip(common)))
         .display()
         .to_string()
-}
-
-/// Returns the name of the object for a path. Volumes are found by it, so it must never change.
-pub(super) fn derived_name(owner: &str, path: &str) -> String {
-    let words = Vec::from_iter(
-        path.split(|c: char| !c.is_ascii_alphanumeric()).filter(|it| !it.is_empty()),
-    );
-    let hash = Sha256::digest(format!("{owner} {path}"));
-    format!(
-        "{:.STEM_MAX$}-{:02x}{:02x}{:02x}",
-        format!("{owner}_{}", words.join("-")),
-        hash[0],
-        hash[1],
-        hash[2]
-    )
 }
 
 /// Returns the owner in a derived name, which may end in a slot. A name that was cut proves nothing.

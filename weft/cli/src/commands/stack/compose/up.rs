@@ -5,10 +5,13 @@ use std::{collections::BTreeSet, time::Duration};
 use weft_client::{Client, call};
 use weft_docker_types::text::escape::one_line;
 use weft_model::stack;
-use weft_proto::{facts::service::replicas, v1};
+use weft_proto::{
+    facts::service::{replicas, with_dependencies},
+    v1,
+};
 
 use super::{
-    defaults, fill, images,
+    fill, images,
     mounts::{self, Replaced},
     predecessors,
     project::Source,
@@ -108,7 +111,6 @@ pub(super) async fn prepare(
     } else if args.services.is_empty() && !source.is_set("COMPOSE_IGNORE_ORPHANS") {
         warn_of_orphans(&deployment, &present, context)?;
     }
-    let serving = defaults::Serving::of(&deployment.request.services);
     take_built_images(&mut deployment, before);
     select(&name, args, &mut deployment)?;
     for secret in &deployment.request.secrets {
@@ -132,20 +134,11 @@ pub(super) async fn prepare(
             .await?;
     let options = build::Options { builder: args.builder, quiet: args.quiet, plan: args.plan };
     build::build(client, options, &mut deployment, context).await?;
-    deploy::pin_images(client, &mut deployment, before, flags, context).await?;
-    images::take_next(&mut deployment.request, before);
+    deployment.passes_logins = !args.only_request;
+    plan.extend(deploy::complete(client, WHAT, &mut deployment, before, flags, context).await?);
     let own = call!(client, WHAT, cluster.info(v1::InfoRequest {}))?;
     let own = (!client.stands_in()).then_some(&own);
     deployment.request.host_node_id = own.map(|own| own.node_id.clone()).unwrap_or_default();
-    for spec in &mut deployment.request.services {
-        let old = present.iter().copied().find(|it| it.name == spec.name);
-        let declared = match deployment.declared.get(&spec.name) {
-            Some(paths) => paths.clone(),
-            None => defaults::declared_volumes(client, spec, old, context).await?,
-        };
-        plan.extend(defaults::name_volumes(&name, spec, old, declared));
-        serving.release_safely(spec);
-    }
     plan.iter()
         .filter(|_| args.plan || !args.quiet)
         .try_for_each(|line| context.line(&one_line(line)))?;
@@ -242,8 +235,7 @@ fn select(project: &str, args: &UpArgs, deployment: &mut Deployment) -> Result {
         recreate.extend(all.filter(|name| named.is_empty() || named.contains(name)));
     }
     if !named.is_empty() {
-        let wanted =
-            if args.no_deps { named } else { defaults::with_dependencies(services, named) };
+        let wanted = if args.no_deps { named } else { with_dependencies(services, named) };
         services.retain(|it| wanted.contains(&it.name));
     }
     let names = services.iter().map(|spec| spec.name.clone()).collect();

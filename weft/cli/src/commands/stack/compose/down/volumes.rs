@@ -6,7 +6,7 @@ use std::{
 };
 
 use weft_client::{Client, call, pages, request_id};
-use weft_model::stack;
+use weft_model::stack::{self, SLOT};
 use weft_operations::volumes::cluster;
 use weft_proto::v1;
 
@@ -14,9 +14,9 @@ use super::{Plan, Selection, WHAT};
 use crate::{
     commands::{
         Context,
-        notices::{self, print_notices, warn},
+        notices::{print_notices, warn},
         service,
-        stack::compose::{defaults::SLOT, mounts::mounts_of, names::owner_of, project::Project},
+        stack::compose::{mounts::mounts_of, names::owner_of, project::Project},
     },
     error::{CliError, Result},
     stack_file::compose_name,
@@ -114,12 +114,10 @@ pub(super) async fn delete(
             let is_own = stack::name(&volume.labels) == Some(&choice.project.name)
                 && !volume.labels.contains_key(stack::DIRECTORY);
             if is_own && !choice.only_unnamed && !volume.labels.contains_key(stack::UNNAMED) {
-                notices::withdraw(&stays, context);
                 warn(&format!("{stays} because no selected service mounts it"), context)?;
             }
             continue;
         }
-        notices::withdraw(&stays, context);
         if let Some(user) = others.iter().find(|spec| mounts(spec, name)) {
             warn(&format!("{stays} because {} mounts it", user.name), context)?;
             continue;

@@ -53,6 +53,15 @@ impl Replacer<'_> {
         let mut room = SENT_MAX;
         for (&path, uses) in all.iter().filter(|(path, _)| !tree.data.contains(**path)) {
             if uses.iter().all(|usage| usage.node.text_of(CONTENT) == "auto") {
+                if let Some(usage) = uses.iter().find(|usage| usage.asks_to_write()) {
+                    let text = format!(
+                        "{} is to be writable, but files are sent read-only",
+                        self.shown(path)
+                    );
+                    let hint = "change `rw` to `ro`; for a directory that the service writes, use the long \
+                                form with `x-weft-content: data`";
+                    return Err(usage.node.diagnostic(text).hint(hint));
+                }
                 warnings.extend(self.doubt(path, uses).map(|text| uses[0].node.diagnostic(text)));
             } else if !path.exists() {
                 return Err(uses[0]

@@ -1,0 +1,29 @@
+//! A route that passes from one service to another.
+
+use serde::{Deserialize, Serialize};
+
+use crate::time::Time;
+
+/// While it lasts, both services have the route in their specs, and this tells which one serves it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RouteMove {
+    /// Name of the service that gives the route up.
+    pub from: String,
+    /// Name of the service that gets it.
+    pub to: String,
+    /// Whether `from` is removed once it has given up all its routes.
+    pub removes: bool,
+    /// Since when the requests go to `to`.
+    pub switched: Option<Time>,
+}
+
+impl RouteMove {
+    /// Returns the name of the service that gets the requests.
+    pub fn serving(&self) -> &str {
+        if self.switched.is_some() { &self.to } else { &self.from }
+    }
+
+    pub fn concerns(&self, service: &str) -> bool {
+        self.from == service || self.to == service
+    }
+}

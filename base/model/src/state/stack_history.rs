@@ -1,0 +1,130 @@
+//! The changes of stacks that no deployment has made, and the histories of removed stacks.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use super::{Rule, State};
+use crate::{
+    command::Command,
+    object::{Service, StackRelease, UpdateState},
+    stack,
+};
+
+/// Number of removed stacks whose histories are kept.
+const REMOVED_KEPT: usize = 50;
+
+impl State {
+    /// Returns all releases of a stack, the oldest first.
+    pub fn stack_history(&self, stack: &str) -> Vec<&StackRelease> {
+        let changes = self.stack_changes.get(stack).into_iter().flat_map(|all| all.iter());
+        let mut all = Vec::from_iter(self.stack_releases(stack).iter().chain(changes));
+        all.sort_by_key(|release| release.number);
+        all
+    }
+
+    /// Returns the newest release that has changed more than numbers, rules or routes by a single
+    /// command, and the releases after it.
+    pub fn current_releases(&self, stack: &str) -> Vec<&StackRelease> {
+        let mut all = self.stack_history(stack);
+        all.drain(..all.iter().rposition(|release| !release.adjusts).unwrap_or(0));
+        all
+    }
+
+    /// Makes a release of each stack that the commands of an entry have changed without recording one.
+    pub(super) fn record_changes(&mut self, before: &Self, commands: &[Command]) {
+        if !self.follows(Rule::EachChangeIsReleased) {
+            return;
+        }
+        let changed = before.changed_services(self);
+        let services = changed.iter().flat_map(|pair| pair.any());
+        let mut stacks = BTreeSet::from_iter(
+            services.filter_map(|service| stack::name(&service.spec.labels).map(str::to_owned)),
+        );
+        for command in commands {
+            if let Command::RecordRelease { stack, .. } = command {
+                stacks.remove(stack);
+            }
+        }
+        stacks.iter().for_each(|stack| self.record_change(before, stack));
+        self.forget_oldest_removed();
+    }
+
+    fn record_change(&mut self, before: &Self, stack: &str) {
+        let (old, new) = (before.settled_specs(stack), self.settled_specs(stack));
+        let pairs = || old.iter().zip(&new);
+        let has_same_services =
+            old.len() == new.len() && pairs().all(|(old, new)| old.name == new.name);
+        if has_same_services
+            && pairs().all(|(old, new)| old == new || old.differs_only_in_deployed(new))
+        {
+            return;
+        }
+        let adjusts = has_same_services && pairs().all(|(old, new)| old.makes_same_tasks(new));
+        if self.stack_history(stack).is_empty() && !old.is_empty() {
+            // The stack is older than its history, and this change can be rolled back too.
+            let first = StackRelease { actor: String::new(), ..before.next_release(stack) };
+            self.push_change(stack, first);
+        }
+        if !adjusts && before.has_halted_update(stack) {
+            self.mark_current_failed(stack);
+        }
+        let is_automatic = self.note().is_none();
+        let release = StackRelease { adjusts, is_automatic, ..self.next_release(stack) };
+        self.push_change(stack, release);
+    }
+
+    /// Returns whether an update of the current release has stopped at a failure.
+    fn has_halted_update(&self, stack: &str) -> bool {
+        let since = self.current_releases(stack).first().map(|release| release.time);
+        let has_halted = |service: &Arc<Service>| {
+            service.update.as_ref().is_some_and(|update| {
+                [UpdateState::Paused, UpdateState::RollbackPaused].contains(&update.state)
+                    && !update.is_canary()
+                    && Some(update.started) >= since
+            })
+        };
+        self.stack_services(stack).any(has_halted)
+    }
+
+    pub(super) fn mark_current_failed(&mut self, stack: &str) {
+        let numbers = Vec::from_iter(self.current_releases(stack).iter().map(|it| it.number));
+        self.mark_failed(stack, &numbers);
+    }
+
+    pub(super) fn mark_failed(&mut self, stack: &str, numbers: &[u64]) {
+        let lists = [self.stack_releases.get_mut(stack), self.stack_changes.get_mut(stack)];
+        for release in lists.into_iter().flatten().flat_map(|all| Arc::make_mut(all).iter_mut()) {
+            release.failed |= numbers.contains(&release.number);
+        }
+    }
+
+    fn push_change(&mut self, stack: &str, release: StackRelease) {
+        let mut all = self.stack_changes.get(stack).map(|all| all.to_vec()).unwrap_or_default();
+        if all.len() >= StackRelease::CHANGES_KEPT {
+            // An autoscaler must not push out the releases that a rollback needs.
+            all.remove(all.iter().position(|release| release.adjusts).unwrap_or(0));
+        }
+        all.push(release);
+        self.stack_changes.insert_mut(stack.to_owned(), Arc::new(all));
+        self.drop_unused_contents();
+    }
+
+    /// Returns whether the last release of a stack has no services.
+    pub(super) fn is_removed_stack(&self, stack: &str) -> bool {
+        let lists = [self.stack_releases.get(stack), self.stack_changes.get(stack)];
+        let last = lists.into_iter().flatten().filter_map(|all| all.last());
+        last.max_by_key(|release| release.number).is_some_and(|it| it.services.is_empty())
+    }
+
+    fn forget_oldest_removed(&mut self) {
+        let stacks =
+            BTreeSet::from_iter(self.stack_releases.keys().chain(self.stack_changes.keys()));
+        let removed = stacks.into_iter().filter(|stack| self.is_removed_stack(stack));
+        let mut removed = Vec::from_iter(removed.map(|stack| {
+            (self.stack_history(stack).last().map(|release| release.time), stack.clone())
+        }));
+        removed.sort();
+        for (_, stack) in removed.iter().rev().skip(REMOVED_KEPT) {
+            self.forget_releases(stack);
+        }
+    }
+}
