@@ -1,5 +1,6 @@
 //! Each guard against each event. A forbidden connection judges each cell, beside an allowed one.
 
+mod entrances;
 mod openings;
 mod reach;
 mod site;

@@ -93,6 +93,7 @@ mod run_files;
 mod run_inside;
 mod run_options;
 mod run_ports;
+mod safe_defaults;
 mod scheduling;
 mod secrets;
 mod services;

@@ -1,5 +1,7 @@
 //! Releases of a stack: canaries, the history, one-off commands and logs.
 
+mod whole;
+
 use std::{fs, process::Stdio};
 
 use weft_tests::{Lab, Output, TIMEOUT, eventually};

@@ -1,0 +1,144 @@
+//! A release succeeds or fails as a whole.
+
+use std::{
+    fs,
+    sync::atomic::{AtomicBool, Ordering},
+    thread,
+    time::Duration,
+};
+
+use serde_json::{Value, json};
+use weft_tests::{Lab, Output, TIMEOUT, eventually};
+
+use crate::secrets::shell;
+
+/// A service that runs `script` before it serves.
+fn service(lab: &Lab, version: u32, script: &str) -> Value {
+    let update = json!({ "monitor": "1s", "failure_action": "rollback" });
+    json!({
+        "image": lab.image(), "stop_grace_period": "0s", "environment": { "VERSION": version },
+        "command": ["sh", "-c", format!("{script}; exec httpd -f -h /etc")],
+        "deploy": { "update_config": update, "restart_policy": { "delay": "100ms" } },
+    })
+}
+
+fn write(lab: &Lab, file: &Value) {
+    fs::write(lab.dir().join("compose.yml"), file.to_string()).expect("the lab is writable");
+}
+
+fn deploy(lab: &Lab, file: &Value) -> Output {
+    write(lab, file);
+    shell(lab, 1, "weft stack deploy -q --prune -c compose.yml s")
+}
+
+fn comes_to(lab: &Lab, task: &str, expected: &str) {
+    let script = format!("weft exec s_{task}.1 sh -c 'echo $VERSION $(cat /run/secrets/*)'");
+    eventually(task, TIMEOUT, || shell(lab, 1, &script).is(expected));
+}
+
+#[test]
+fn the_others_return_with_a_failed_service_unless_they_write_data() {
+    let lab = Lab::cluster("whole", 1, 0);
+    let file = |version, script| {
+        let [mut web, mut worker, mut db] =
+            [script, "true", "true"].map(|script| service(&lab, version, script));
+        db["volumes"] = json!(["data:/data"]);
+        (db["secrets"], web["secrets"]) = (json!(["shared"]), json!(["shared"]));
+        worker["secrets"] = json!(["own"]);
+        worker["deploy"]["update_config"] = json!({ "monitor": "100ms" });
+        let content = json!({ "content": format!("key{version}") });
+        json!({
+            "services": { "web": web, "worker": worker, "db": db }, "volumes": { "data": {} },
+            "secrets": { "shared": content, "own": content },
+        })
+    };
+    deploy(&lab, &file(1, "true")).ok();
+    let words = ["s_db writes data", "weft stack rollback s", "a typo"];
+    deploy(&lab, &file(2, "sleep 0.7; echo a typo; exit 1")).refused(1, &words);
+    comes_to(&lab, "worker", "1 key1");
+    comes_to(&lab, "web", "1 key2");
+    comes_to(&lab, "db", "2 key2");
+    let weft = |line: &str| lab.host(1).cli(line);
+    assert!(weft("top").stdout.contains("weft stack rollback s"), "{}", weft("top"));
+    weft("service rollback s_web").refused(1, &["rolled back already"]);
+    weft("stack rollback s").ok();
+    comes_to(&lab, "db", "1 key2");
+    assert!(!weft("top").stdout.contains("weft stack rollback s"), "{}", weft("top"));
+
+    let releases = || weft("stack history -q s").ok().lines().count();
+    let before = releases();
+    weft("service update -d --env-add A=1 s_worker").ok();
+    assert_eq!(releases(), before + 1, "a change by hand is a release");
+    weft("stack rm s").ok();
+    assert!(releases() > before, "the history outlasts the stack");
+}
+
+#[test]
+fn a_route_stays_until_a_renamed_service_is_ready() {
+    let lab = Lab::cluster("renamed", 1, 0);
+    let file = |name: &str, script| {
+        let mut web = service(&lab, 1, script);
+        web["x-weft-routes"] = json!([{ "name": "shop.test", "port": 80, "tls": false }]);
+        json!({ "services": { name: web } })
+    };
+    let visit =
+        || lab.host(1).sh("busybox wget -qO- --header 'Host: shop.test' http://10.99.0.1/passwd");
+    deploy(&lab, &file("web", "true")).ok();
+    eventually("the site is up", TIMEOUT, || visit().text());
+    let is_done = AtomicBool::new(false);
+    let (renamed, crashed) = thread::scope(|scope| {
+        scope.spawn(|| {
+            while !is_done.load(Ordering::Relaxed) {
+                visit().ok();
+                thread::sleep(Duration::from_millis(100));
+            }
+        });
+        let both = (deploy(&lab, &file("site", "sleep 2")), deploy(&lab, &file("front", "exit 1")));
+        is_done.store(true, Ordering::Relaxed);
+        both
+    });
+    renamed.ok();
+    crashed.refused(1, &["s_front"]);
+    visit().ok();
+    let names = lab.host(1).cli("service ls --format {{.Name}}").ok();
+    assert!(names.contains("s_site") && !names.contains("s_web"), "{names}");
+}
+
+#[test]
+fn a_job_waits_for_its_database_and_scale_ships_nothing() {
+    let lab = Lab::cluster("job-waits", 1, 0);
+    let file = |version: u32| {
+        let mut db = service(&lab, version, "sleep 1; echo $$VERSION >/etc/version");
+        db["healthcheck"] = json!({ "test": "wget -qO- 127.0.0.1/version", "interval": "200ms", "start_period": "1m", "start_interval": "200ms" });
+        let migrate = json!({
+            "image": lab.image(), "depends_on": { "db": { "condition": "service_healthy" } },
+            "command": ["sh", "-c", format!("wget -qO- db/version | grep -x {version}")],
+        });
+        let mut web = service(&lab, version, "true");
+        web["depends_on"] = json!({ "migrate": { "condition": "service_completed_successfully" } });
+        json!({ "name": "s", "services": { "db": db, "migrate": migrate, "web": web } })
+    };
+    for version in [1, 2] {
+        write(&lab, &file(version));
+        shell(&lab, 1, "weft compose up -q").ok();
+    }
+    write(&lab, &file(3));
+    shell(&lab, 1, "weft compose scale web=2").ok();
+    assert_eq!(shell(&lab, 1, "weft exec s_web.2 sh -c 'echo $VERSION'").ok(), "2");
+
+    // As a backup tool does through Docker's socket. The program exits with 0, and so stays down.
+    let idle = json!({ "image": lab.image(), "command": ["sh", "-c", "trap 'exit 0' TERM; sleep 1000 & wait"] });
+    write(&lab, &json!({ "name": "t", "services": { "idle": idle } }));
+    shell(&lab, 1, "weft compose up -q; weft exec t_idle.1 touch /kept").ok();
+    let id = || shell(&lab, 1, "weft ps -q -f name=t_idle").text();
+    for script in ["weft stop $id; weft start $id", "weft restart $id"] {
+        let before = id().expect("the task runs");
+        shell(&lab, 1, &format!("id={before}; {script}")).ok();
+        eventually(script, TIMEOUT, || {
+            id().and_then(|now| (!now.is_empty() && now != before).then_some(()).ok_or(now))
+        });
+        eventually("the files stay", TIMEOUT, || {
+            shell(&lab, 1, "weft exec t_idle.1 ls /kept").text()
+        });
+    }
+}
