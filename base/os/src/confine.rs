@@ -43,10 +43,12 @@ pub const GATEWAY: Rights =
 
 impl Rights {
     /// Like [`Self::confine`], but goes on in a user namespace, which may lack the user, and whose
-    /// root is not the host's. Returns a warning in that case.
+    /// capabilities do not reach the host. Returns a warning in that case.
     pub fn confine_on_host(&self, run_dir: &Path) -> io::Result<Option<String>> {
         let map = fs::read_to_string("/proc/self/uid_map").unwrap_or_default();
-        let is_host_root = map.split_whitespace().nth(1).is_none_or(|outside| outside == "0");
+        // Only the first namespace has all IDs.
+        let is_host_root =
+            map.split_whitespace().nth(2).is_none_or(|it| it.parse() == Ok(u32::MAX));
         match self.confine(run_dir).map_err(|error| format!("failed to give up root: {error}")) {
             Err(text) if is_host_root => Err(io::Error::other(text)),
             confined => Ok(confined.err()),

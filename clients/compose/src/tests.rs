@@ -166,9 +166,6 @@ fn warnings_name_file_line_and_key() {
         ("expose: [80]", "1.yml:3: services.web.expose: ignored: services on a common"),
         ("user: $UNSET", "1.yml:3: services.web.user: the variable UNSET is not set"),
         ("depends_on:\n- db", "1.yml:4: services.web.depends_on[0]: ignored: the stack has no"),
-        ("x-Weft_Schedule: a", "did you mean `x-weft-schedule`?"),
-        ("x-wfet-schedule: a", "did you mean `x-weft-schedule`?"),
-        ("x-weft: {schedule: a}", "Weft has no such key"),
         ("depends_on: [web]", "depend on each other"),
         ("command: sleep\u{a0}1", "1.yml:3: services.web.command: U+00A0 looks like a space"),
         ("profiles: [debug]", "1.yml:2: services.web: ignored: deployed only with --profile debug"),
@@ -187,6 +184,9 @@ fn errors_name_the_file_and_line() {
         (String::new(), "1.yml: the file is empty"),
         ("a: 1\n---\nb: 2".into(), "1.yml:3: more than one"),
         (web("imgae: a"), "1.yml:3: services.web.imgae: unknown key; did you mean `image`?"),
+        (web("x-Weft_Schedule: a"), "unknown key; did you mean `x-weft-schedule`?"),
+        (web("x-wfet-schedule: a"), "unknown key; did you mean `x-weft-schedule`?"),
+        (web("x-weft: {schedule: a}"), "Weft has no such key"),
         (web("x-weft-routes: [{host: a}]"), "the keys here are name,"),
         (web("replicas: 2"), "move it under `deploy`"),
         (web("user: a\nuser: b"), "1.yml:4: the key `user` is already in line 3"),
@@ -326,11 +326,16 @@ fn all_copies_count() {
 }
 
 #[test]
-fn rest_of_a_password_is_not_named_as_a_variable() {
-    let keys = web("environment: [A=pa$hunter2, B=$hunter2, C=$UNSET]");
-    let (_, warnings) = read(&[("1.yml", &keys), (".env", "KEY=PA$HUNTER2")]).unwrap();
-    let all = warnings.join("\n").to_lowercase();
-    assert!(warnings.len() == 4 && all.contains("unset") && !all.contains("hunter2"), "{all}");
+fn password_is_neither_cut_short_nor_shown() {
+    for (keys, variables) in
+        [("[A=pa$hunter2]", ""), ("[B=$hunter2]", ""), ("[]", "KEY=PA$HUNTER2")]
+    {
+        let keys = web(&format!("environment: {keys}"));
+        let error = format!("{:?}", read(&[("1.yml", &keys), (".env", variables)]).err());
+        assert!(error.contains("write $$") && !error.to_lowercase().contains("hunter2"), "{error}");
+    }
+    let (_, warnings) = read(&[("1.yml", &web("environment: [C=$UNSET]"))]).unwrap();
+    assert!(matches!(&warnings[..], [only] if only.contains("UNSET")), "{warnings:?}");
 }
 
 #[test]

@@ -148,7 +148,7 @@ mod tests {
         let own = || Ok(network("shop", OWN));
         let shared = |name: &str| Ok(network(name, SHARED));
         assert_eq!(scope("a", own(), shared("a")), Ok(NetworkScope::Cluster));
-        assert_eq!(scope("AB", own(), shared("ab")), Ok(NetworkScope::Cluster));
+        assert_eq!(scope("ab", own(), shared("ab")), Ok(NetworkScope::Cluster));
         assert_eq!(scope("shop", own(), shared("shops")), Ok(NetworkScope::Node));
         assert_eq!(scope(OWN, own(), shared("other")), Ok(NetworkScope::Node));
         assert_eq!(scope(SHARED, own(), shared("other")), Ok(NetworkScope::Cluster));

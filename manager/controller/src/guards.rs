@@ -14,20 +14,13 @@ use std::collections::BTreeSet;
 
 use weft_model::{Rejected, State};
 
+pub use crate::origin::Origin;
+
 /// What the caller of a change has asked for explicitly.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Consent {
     pub permissions: BTreeSet<Permission>,
     pub origin: Origin,
-}
-
-/// Where the specs of a change come from.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Origin {
-    /// The caller has written them, together with those of the services with these names.
-    Written(BTreeSet<String>),
-    /// They are earlier ones, which the caller has not looked at.
-    History,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -64,12 +57,6 @@ const GUARDS: [Guard; 6] =
 
 pub fn check(before: &State, after: &State, consent: &Consent) -> Result<(), Box<Refusal>> {
     GUARDS.iter().try_for_each(|guard| guard(&Change { before, after, consent }))
-}
-
-impl Default for Origin {
-    fn default() -> Self {
-        Self::Written(BTreeSet::new())
-    }
 }
 
 impl Consent {

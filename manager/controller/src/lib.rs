@@ -39,6 +39,7 @@ mod load;
 pub mod members;
 pub mod moves;
 mod orchestrator;
+mod origin;
 pub mod plain;
 mod reaper;
 pub mod rebalance;

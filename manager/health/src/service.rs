@@ -309,7 +309,10 @@ impl Case<'_> {
         // Only an automatic rollback has a cause in its message.
         let severity =
             if status.message.contains(':') { Severity::Warning } else { Severity::Note };
-        let mut problem = self.problem("release", severity, &update_text(status), self.ps());
+        // The problem of the stack names what stays, and only for as long as it does.
+        let text = update_text(status);
+        let text = text.split("; not rolled back:").next().unwrap_or_default();
+        let mut problem = self.problem("release", severity, text, self.ps());
         problem.subject.kind = "rollback";
         Some(Problem { extent: self.service.spec_version, patience: Duration::ZERO, ..problem })
     }

@@ -372,17 +372,9 @@ pub async fn revoke_client(
         let serials = revoked_by(state, &request.certificate)?;
         Ok(Command::RevokeClient { serials })
     };
-    let (serials, state) = manager.decide(name, choice).await?;
+    let (serials, _) = manager.decide(name, choice).await?;
     let serials = serials.split(SERIALS_BETWEEN).map(str::to_owned).collect();
-    let away = state.manager_nodes().filter(|node| !node.in_touch());
-    let warnings = away.map(|node| {
-        let name = &node.description.hostname;
-        format!(
-            "{name} does not answer, and gives the certificate access to its own containers and \
-             volumes until it has reached the leader"
-        )
-    });
-    Ok(RevokeClientCertificateResponse { serials, warnings: warnings.collect() })
+    Ok(RevokeClientCertificateResponse { serials, warnings: Vec::new() })
 }
 
 /// Returns the serial numbers of the valid certificates that `text` names.

@@ -13,13 +13,12 @@ use weft_model::{
     spec::{ContainerSpec, ROOTFS, ServiceSpec, unnamed_volume_warning},
 };
 use weft_proto::{
-    convert::{pin, status::invalid},
+    convert::{details::with_subject, pin, status::invalid},
     facts::volumes::unnamed_targets,
     v1::{self, LookupPolicy},
 };
 
 pub(super) use self::lookup::{Images, Question};
-use super::stacks::about;
 use crate::admit::Permission;
 
 /// Maximum number of services whose images are looked up at once.
@@ -136,7 +135,7 @@ impl Images {
         let lookup = lookups.get(&wire.name).cloned().unwrap_or_default();
         let present = state.service_named(&wire.name).map(|service| &**service);
         let completed = self.of_service(wire, &lookup, present, Within::Deployment).await;
-        completed.map_err(about("service", &wire.name))
+        completed.map_err(|status| with_subject(&status, format!("service {:.100}", wire.name)))
     }
 
     async fn of_service(

@@ -22,7 +22,6 @@ use weft_proto::{
     v1::{self, StackAction, stack_service_server::StackService},
 };
 
-pub(super) use self::deploy::about;
 use super::{
     Answer, Api,
     complete::Images,

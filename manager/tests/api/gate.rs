@@ -478,7 +478,8 @@ async fn a_node_that_starts_waits_for_the_revocations() {
     assert_eq!(details::info(&answer.unwrap_err()).reason, "CERTIFICATE_REVOKED");
 
     known.send_modify(|known| known.confirmed = false);
-    call().await.expect("without a leader, the node goes by what it knows");
+    let refusal = call().await.unwrap_err();
+    assert!(refusal.message().contains("out of touch"), "{refusal}");
 }
 
 #[tokio::test]

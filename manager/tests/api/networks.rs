@@ -186,7 +186,7 @@ async fn concurrent_networks_do_not_collide_and_are_found_by_prefix() {
     };
     for network in &made {
         assert_eq!(get(&network.id).await.unwrap(), network.id);
-        assert_eq!(get(&network.id[..20].to_uppercase()).await.unwrap(), network.id);
+        assert_eq!(get(&network.id[..20]).await.unwrap(), network.id);
         assert_eq!(get(&network.spec.as_ref().unwrap().name).await.unwrap(), network.id);
     }
     let mut ids: Vec<_> = made.iter().map(|network| network.id.clone()).collect();

@@ -23,7 +23,7 @@ fn web(replicas: u32, argument: &str) -> ServiceSpec {
     let args = ["serve", argument].map(String::from);
     let container = wire!(ContainerSpec { image: "rootfs:/srv/web", args });
     let mode = wire!(ServiceMode { mode: Mode::Replicated(Replicated { replicas }) });
-    let networks = [wire!(NetworkAttachmentSpec { network: "NET", aliases: ["www".to_owned()] })];
+    let networks = [wire!(NetworkAttachmentSpec { network: "net", aliases: ["www".to_owned()] })];
     wire!(ServiceSpec { name: "web", container, mode, networks })
 }
 

@@ -23,8 +23,8 @@ pub struct Namespaces {
     holder: Child,
     /// The holder of namespaces inside these that belong to a user namespace.
     unprivileged: Option<Child>,
-    /// Keeps the contexts and keys that commands save out of the home directory.
-    config: PathBuf,
+    /// Takes the contexts and keys that commands save.
+    home: PathBuf,
 }
 
 impl Namespaces {
@@ -38,7 +38,7 @@ impl Namespaces {
         let (setup, cgroups) = (Setup { mounts, ..Setup::default() }, cgroups.create());
         let made = cgroups.and_then(|it| weft_lab::Namespaces::create(&helper(), it, &setup));
         let (outer, holder) = made.expect("the tests run as root");
-        Self { outer, holder, unprivileged: None, config: dir.join("config") }
+        Self { outer, holder, unprivileged: None, home: dir.to_owned() }
     }
 
     /// Moves to new namespaces inside these, in a user namespace with a map of IDs such as
@@ -69,7 +69,7 @@ impl Namespaces {
         let inner = ["nsenter", "-t", &pid, "-n", "-m", "-U", "--"];
         let first: &[&str] = if self.unprivileged.is_some() { &inner } else { &[] };
         let mut command = self.outer.command(Path::new("/"), &[first, argv].concat());
-        command.stdin(Stdio::null()).env("XDG_CONFIG_HOME", &self.config);
+        command.stdin(Stdio::null()).env("HOME", &self.home).env_remove("XDG_CONFIG_HOME");
         command
     }
 

@@ -35,11 +35,11 @@ fn closed_output_neither_ends_the_work_nor_hides_a_failure(lab: &Lab) {
 fn failed_backup_of_the_cluster_keeps_the_former_one_with_its_key(lab: &Lab) {
     let sh = |script: &str| shell(lab, 1, script);
     sh("mkdir small; mount -t tmpfs -o size=256k none small; echo pass | weft secret create db -
-        weft cluster backup small/saved; echo of an earlier root >>small/saved.key; cp -r small before
+        weft cluster backup small/saved; cp -r small before
         head -c 500000 /dev/urandom | weft config create big -")
     .ok();
     sh("weft cluster backup small/saved").refused(1, &["No space left"]);
-    sh("test -s small/saved.key; diff -r small before").ok();
+    sh("test -s .config/weft/backup-keys/*; diff -r small before").ok();
 }
 
 fn scale_and_prune_return_after_a_slow_stop(lab: &Lab) {

@@ -12,6 +12,7 @@ use weft_model::access::Guard;
 use weft_tests::{TIMEOUT, eventually};
 
 const OPENS: &str = "opens access";
+const REFUSES: &str = "would open access";
 const LACKS: &str = "not in force";
 
 /// Begins and ends with a cluster that works.
@@ -74,10 +75,15 @@ fn removal(site: &Site) {
     let recorded = || site.admin("audit").ok().matches("access open").count();
     let before = recorded();
     if site.guard != Guard::Policy {
-        assert!(site.deploy(File::OPEN, "--plan").stderr.contains(OPENS));
+        assert!(site.deploy(File::OPEN, "--plan --open-access").stderr.contains(OPENS));
+        if site.guard != Guard::Confinement {
+            site.deploy(File::OPEN, "").refused(1, &[REFUSES]);
+            let declined = site.at_terminal("stack deploy -q -c stack.yml shop", "n");
+            assert!(declined.code == 1 && declined.stdout.contains(REFUSES), "{declined}");
+        }
         site.holds();
     }
-    let opened = site.set(File::OPEN, "");
+    let opened = site.set(File::OPEN, "--open-access");
     assert!(opened.stderr.contains(OPENS), "{opened}");
     eventually("the audit has it", TIMEOUT, || {
         (recorded() > before).then_some(()).ok_or_else(String::new)
@@ -91,21 +97,18 @@ fn rollback(site: &Site) {
             site.set(File { version: 2, ..File::CLOSED }, "").ok();
         };
         release();
-        site.admin(&format!("{command} --keep-restrictions")).ok();
+        site.admin(command).ok();
         site.holds();
         release();
-        if site.guard != Guard::Policy {
-            let declined = site.at_terminal(command, "n");
-            assert!(declined.code == 1 && declined.stdout.contains(OPENS), "{declined}");
-            site.holds();
-        }
-        site.holds_unless(&site.admin(command), OPENS);
+        site.holds_unless(&site.admin(&format!("{command} --open-access")), OPENS);
     }
 }
 
 fn rename(site: &Site) {
     site.close();
-    site.holds_unless(&site.deploy(File { name: "renamed", ..File::CLOSED }, ""), OPENS);
+    let renamed = site.deploy(File { name: "renamed", ..File::CLOSED }, "");
+    assert!(renamed.code == 0 || renamed.stderr.contains(REFUSES), "{renamed}");
+    site.holds();
 }
 
 fn rollback_after_removal(site: &Site) {
@@ -116,7 +119,7 @@ fn rollback_after_removal(site: &Site) {
     let back = site.admin(&format!("stack rollback --keep-restrictions shop {open}"));
     match site.guard {
         // The limits of users end with their service.
-        Guard::Confinement => drop(back.refused(1, &[OPENS])),
+        Guard::Confinement => drop(back.refused(1, &[REFUSES])),
         _ => {
             back.ok();
             eventually("the guard is back", TIMEOUT, || site.verdict());

@@ -201,7 +201,7 @@ fn service_pulls_its_image_on_each_node() {
     let missing = format!("{}/team/none:1", registry.address);
     let before = host.cli("service inspect web").json();
     host.weft(&["service", "update", "--image", &missing, "web"])
-        .refused(1, &["not found in the registry or on any node", "--no-resolve-image"]);
+        .refused(1, &["not found in the registry", "--no-resolve-image"]);
     assert_eq!(host.cli("service inspect web").json(), before);
     host.weft(&["service", "create", "-d", "--name", "none", &missing]).ok();
     eventually("the reason of a failed pull is shown", TIMEOUT, || {

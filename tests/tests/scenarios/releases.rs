@@ -49,13 +49,17 @@ fn canaries_rollbacks_and_their_logs() {
     assert!(undoing.stderr.contains("config s_version: the file undoes a change"), "{undoing}");
     weft("service update s_web").ok();
     assert_eq!(versions(), "55");
-    for expected in ["22", "11"] {
-        weft("stack rollback s").ok();
+    for (release, expected) in [("2", "22"), ("", "11")] {
+        weft(&format!("stack rollback s {release}")).ok();
         assert_eq!(versions(), expected);
     }
     assert_eq!(weft("exec s_web cat /run/secrets/key").ok(), "k5");
     let history = weft("stack history --format {{.Release}}{{.State}}{{.Restores}} s").ok();
-    assert_eq!(history, "1replaced\n2replaced\n3failed\n4failed\n5replaced\n6replaced2\n7current1");
+    // The fifth and sixth are the changes by hand.
+    assert_eq!(
+        history.replace('\n', " "),
+        "1replaced 2replaced 3failed 4failed 5replaced 6replaced 7replaced 8replaced2 9current1"
+    );
 
     let logs = weft("stack logs --raw -t s").ok();
     let (times, lines): (Vec<_>, Vec<_>) =

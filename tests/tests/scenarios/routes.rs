@@ -174,7 +174,8 @@ fn own_certificates_paths_and_mistakes() {
     logins("update", "me:second").ok();
     answers(&lab, old, node, &proxied, "password");
     weft(&lab, "secret rm logins").refused(1, &["in use"]);
-    weft(&lab, &format!("route rm {SHOP}/admin www.example.test")).ok();
+    weft(&lab, &format!("route rm {SHOP}/admin")).refused(1, &["asks for no password"]);
+    weft(&lab, &format!("route rm --open-access {SHOP}/admin www.example.test")).ok();
 
     // An expired certificate replaces no valid one. For a new host it is reported.
     let (key, past) = (ca.file("old.key"), ca.file("past.pem"));

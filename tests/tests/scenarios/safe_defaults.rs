@@ -74,7 +74,7 @@ fn rotations_and_a_lost_leader_end_remote_access() {
     };
     log_in(1);
     sh("weft run -d --name c $IMAGE sleep 1000").ok();
-    sh("weft network create -d overlay --attachable net; weft device add --network net laptop")
+    sh("weft network create -d overlay --attachable net; weft service create -d --name db --network net $IMAGE sleep 1000; weft device add --network net --allow db laptop")
         .ok();
     let weft = weft_tests::weft_binary();
     let line = format!(

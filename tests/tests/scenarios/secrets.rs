@@ -73,7 +73,7 @@ fn secret_is_rolled_out_rolled_back_and_restored_without_reaching_a_disk() {
 
     let restore =
         format!("weft cluster restore --advertise-addr {} out/backup </dev/null", lab.host(2).ip());
-    on_worker("weft cluster leave --force; mv out/backup.key key").ok();
+    on_worker("weft cluster leave --force; mv .config/weft/backup-keys/* key").ok();
     on_worker(&restore).refused(1, &["encrypted"]);
     on_worker(&format!("mv key out/backup.key; {restore}")).ok();
     let read = || on_worker("weft run --rm --secret db $IMAGE cat /run/secrets/db").text();

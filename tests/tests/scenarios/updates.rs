@@ -22,7 +22,7 @@ fn update_is_planned_and_rolled_back_when_a_task_fails() {
     let plan =
         sh("weft service update --plan --env-add B=3 --replicas 3 --update-delay 2s web").ok();
     let expected = [
-        "~ container.env: B=2 -> B=3",
+        "~ container.env: B=*** -> B=***",
         "~ mode.replicated.replicas: 2 -> 3",
         "~ update.delay: 0s -> 2s",
         "Tasks: 2 replaced, 1 added, 0 removed",

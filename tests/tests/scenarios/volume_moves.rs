@@ -41,7 +41,8 @@ fn drain_moves_volumes_and_their_image_between_nodes_behind_nat() {
     lab.found(1, 0);
     join(&lab, 2, "worker", "10.99.0.1:2377").ok();
     lab.nodes_ready(2);
-    let image = "10.99.0.254:5000/db:1";
+    // A worker's image counts only if the registry says that it has none.
+    let (_empty, image) = (lab.registry(5000), "10.99.0.254:5000/db:1");
     let archive = lab.random_image(image, ARCHITECTURE, 1);
     shell(&lab, 2, &format!("weft load -i {}", archive.display())).ok();
     shows(&lab, "weft --node n2 images", "5000/db");

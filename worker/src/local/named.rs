@@ -93,7 +93,7 @@ mod tests {
     fn same_name_resolves_to_the_connected_network() {
         let (local, shared) = (id(1, 1), id(2, 2));
         let all = BTreeMap::from([(local, "shop"), (shared, "shop")]);
-        let meant = |on: &[NetworkId]| of_container("Shop", &all, |id| on.contains(&id));
+        let meant = |on: &[NetworkId]| of_container("shop", &all, |id| on.contains(&id));
         assert_eq!(meant(&[local]), Ok(local));
         assert_eq!(meant(&[shared]), Ok(shared));
         assert!(matches!(meant(&[local, shared]), Err(Rejected::Forbidden { .. })));

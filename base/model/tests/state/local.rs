@@ -345,7 +345,7 @@ fn deleted_container_releases_its_address() {
     let mut world = World::new();
     world.run(0, "web");
     let state = &world.state;
-    let made = state.container_named("/WEB").unwrap();
+    let made = state.container_named("/web").unwrap();
     assert_eq!((made.wanted, made.starts), (Wanted::Running, 1));
     let attachment = state.attachment(made.endpoints[0].attachment).unwrap();
     assert_eq!(attachment.addresses, ["10.0.0.2".parse::<IpAddr>().unwrap()]);
@@ -626,7 +626,8 @@ fn objects_are_found_by_name_id_and_unique_prefix() {
     for none in ["", "/", "x"] {
         assert!(matches!(name(none), Err(Rejected::NotFound { .. })), "{none}");
     }
-    assert_eq!(state.network_named("Bridge").unwrap().id, network(DEFAULT));
+    assert_eq!(state.network_named("bridge").unwrap().id, network(DEFAULT));
+    assert!(matches!(state.network_named("Bridge"), Err(Rejected::NotFound { .. })));
 }
 
 #[test]

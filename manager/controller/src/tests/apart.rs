@@ -15,6 +15,7 @@ use super::{
 };
 use crate::{
     fixtures::node_id,
+    origin::Origin,
     standing::is_away,
     volumes::{apart, forks, has_started, own_copies, writers},
 };
@@ -105,8 +106,10 @@ fn nodes(world: &World) -> [Option<NodeId>; 2] {
 fn update(world: &mut World, member: u8, change: impl FnOnce(&mut ServiceSpec)) -> bool {
     let mut spec = ServiceSpec::clone(&service(world, member).spec);
     change(&mut spec);
-    let is_accepted = writers::claim(&world.state, &spec, &crate::guards::Origin::History).is_ok();
+    let file = Origin::Written(world.state.services().map(|it| it.spec.name.clone()).collect());
+    let is_accepted = writers::claim(&world.state, &spec, &file).is_ok();
     if is_accepted {
+        writers::note_rivals(&world.state, &mut spec, &file);
         world.apply(Command::UpdateService {
             id: id(member),
             expect: None,

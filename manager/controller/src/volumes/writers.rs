@@ -15,7 +15,7 @@ use weft_model::{
 };
 
 use super::{apart, sharing};
-use crate::{constraints::covers, guards::Origin, templates};
+use crate::{constraints::covers, origin::Origin, templates};
 
 /// Returns the names and targets of the volumes that a container writes, other than caches.
 fn written(container: &ContainerSpec) -> impl Iterator<Item = (&String, &String)> {

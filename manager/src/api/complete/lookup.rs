@@ -91,7 +91,8 @@ impl Images {
         if let Some((_, pin)) = self.agreed(image, own)? {
             return Ok(Found { pin, notice: None });
         }
-        let why = format!("image {image}: {}", failure.message());
+        let reason = failure.message().trim_start_matches(image).trim_start_matches([':', ' ']);
+        let why = format!("image {image}: {reason}");
         match question.kept.clone() {
             Some(pin) => {
                 let notice = format!("{why}; its services keep the image that they have");

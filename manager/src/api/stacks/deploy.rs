@@ -393,7 +393,7 @@ fn names(request: &v1::DeployStackRequest) -> Result<BTreeSet<String>, Status> {
 }
 
 /// Puts the object in front of the message of an error.
-pub(in crate::api) fn about(kind: &str, name: &str) -> impl Fn(Status) -> Status {
+pub(super) fn about(kind: &str, name: &str) -> impl Fn(Status) -> Status {
     move |status| convert::details::with_subject(&status, format!("{kind} {name:.100}"))
 }
 

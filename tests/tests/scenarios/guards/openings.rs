@@ -18,8 +18,10 @@ fn closed_site(guard: Guard) -> Site {
 #[test]
 fn each_way_around_a_restricted_route_is_named() {
     let site = closed_site(Guard::Allow);
-    let second = site.admin("route create -d --no-tls other.test shop_subject:80");
-    second.warns(&["opens access: route other.test allows all addresses"]);
+    let second = "route create -d --no-tls other.test shop_subject:80";
+    site.admin(second).refused(1, &["route other.test allows all addresses", "--open-access"]);
+    site.admin(&format!("{second} --open-access"))
+        .warns(&["opens access: route other.test allows all addresses"]);
     let published = site.admin("service update -d --publish-add 8080:80 shop_subject");
     published.warns(&["published port 8080 opens access"]);
     for flag in ["trusted-proxy", "proxy-protocol"] {
@@ -44,15 +46,15 @@ fn a_policy_widens_the_rules_of_its_service() {
 
 #[test]
 #[ignore = "soak: a further case"]
-fn a_rollback_leaves_a_route_with_the_service_that_has_it_now() {
+fn a_route_stays_closed_when_a_rollback_returns_it() {
     let site = closed_site(Guard::Allow);
     site.deploy(File { name: "renamed", ..File::CLOSED }, "").ok();
-    site.admin("stack rollback shop").warns(&["route shop.test stays with shop_renamed"]);
+    site.admin("stack rollback shop").ok();
     site.holds();
 }
 
 #[test]
-fn dockers_client_gets_the_warning_of_a_rollback() {
+fn rollback_by_dockers_client_keeps_the_rules() {
     let lab = Lab::new("docker-rollback", 1);
     let host = lab.host(1);
     let socket = format!("unix://{}/docker.sock", host.run_dir().display());
@@ -61,5 +63,6 @@ fn dockers_client_gets_the_warning_of_a_rollback() {
     lab.serve("db", &[]);
     host.cli("service update -q --accept app:80 db").ok();
     let docker = format!("{CLIENTS}/docker --config {} -H {socket}", lab.dir().display());
-    host.sh(&format!("{docker} service rollback -d db")).warns(&[OPENS]);
+    host.sh(&format!("{docker} service rollback -d db")).warns(&["db keeps its present rules"]);
+    host.cli("service inspect db").prints(&["app:80"]);
 }

@@ -145,7 +145,7 @@ impl Site {
 
     /// Removes the guard, and shows that the forbidden connections can succeed.
     pub fn open(&self) {
-        self.set(File::OPEN, "").ok();
+        self.set(File::OPEN, "--open-access").ok();
         eventually("all is open", TIMEOUT, || self.expect(Caller::Stranger, true));
     }
 

@@ -119,7 +119,7 @@ fn host_keeps_the_certificate_of_a_secret_until_its_first_order_succeeds() {
     web(&lab, "old", "-p 8002:80");
     weft(&lab, &format!("route create -d --certificate first {SHOP}/old old:80")).ok();
     weft(&lab, &format!("route create -d --certificate second {SHOP} site:80"))
-        .warns(&["secret second is not used"]);
+        .refused(1, &["a host has one certificate"]);
     weft(&lab, &format!("route create -d --replace {SHOP} site:80")).ok();
     let (first, url) = (ca.file("first.pem"), format!("https://{SHOP}"));
     answers(&lab, &first, NODES[0], &url, "site");

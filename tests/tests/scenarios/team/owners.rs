@@ -74,7 +74,7 @@ fn a_second_writer_is_refused_unless_it_is_meant() {
 
     admin.cli("service scale -d shop_db=0").ok();
     admin.deploy("shop", with_volume(&["postgres"], "data")).ok();
-    for line in ["service scale shop_db=1", "service rollback shop_db", "stack rollback shop"] {
+    for line in ["service scale shop_db=1", "service rollback shop_db", "stack rollback shop 1"] {
         admin.cli(line).refused(1, &["beside shop_postgres"]);
     }
 

@@ -249,6 +249,7 @@ const CLUSTER: Lines = &[
         "weft cluster update {--task-history-limit {0|1|5}|--cert-expiry 240h|--wireguard-port {51820|52820}|--encrypt-overlays={true|false}|--autolock=false}",
     ),
     // A fault could swallow the only copy of the new key.
+    (1, "weft cluster backup-key"),
     (1, "settle; weft cluster update --autolock{|; weft cluster unlock-key --rotate}; settle"),
     // A rotation without a quorum may take effect later, so the operator asks for the key again.
     (

@@ -42,8 +42,15 @@ fn the_sample_sets_every_field() {
     let all = fields(&sample::runs()).into_iter().chain(fields(&sample::services()));
     // `links` is short for `networks.links`; the flags of `weft run` use it.
     // The others exclude the rest of the sample; the scenarios of `compose` set them.
-    let others =
-        ["links", "container.addresses", "container.network_of", "container.one_off", "in_project"];
+    // `unsent` is no setting; Docker's API derives it from each request.
+    let others = [
+        "links",
+        "container.addresses",
+        "container.network_of",
+        "container.one_off",
+        "in_project",
+        "unsent",
+    ];
     let unset = all.filter(|(path, values)| values.is_empty() && !others.contains(&&**path));
     let unset = Vec::from_iter(unset.map(|(path, _)| path));
     assert!(
