@@ -16,7 +16,7 @@ impl Converter<'_> {
     pub(super) fn secrets(&mut self, word: &str, kind: v1::SecretKind) -> Result<()> {
         let section = format!("{word}s");
         for (key, node) in self.project.root.entries_of(&section) {
-            if self.is_external(node) {
+            if self.is_external(node) || word == "secret" && self.is_only_for_builds(key) {
                 continue;
             }
             let data = match self.content(node) {
@@ -38,6 +38,15 @@ impl Converter<'_> {
             self.deployment.request.secrets.push(spec);
         }
         Ok(())
+    }
+
+    fn is_only_for_builds(&self, key: &str) -> bool {
+        let uses = |owner: &Node| {
+            let mut listed = owner.get("secrets").into_iter().flat_map(Node::items);
+            listed.any(|usage| usage.text_of("source") == key)
+        };
+        let services = || self.project.root.entries_of("services").map(|(_, service)| service);
+        services().filter_map(|service| service.get("build")).any(uses) && !services().any(uses)
     }
 
     fn content(&self, node: &Node) -> Result<Vec<u8>> {

@@ -156,7 +156,13 @@ impl Case<'_> {
 
     fn unplaced(&self) -> Option<Problem> {
         let stuck = self.stuck().filter(|stuck| !stuck.hint.is_empty())?;
-        Some(self.task_problem("placement", &stuck.reason, stuck.hint.clone()))
+        // The service that it waits for has a problem of its own if it fails.
+        let is_in_order = stuck.reason.starts_with(weft_model::stack::AWAITS);
+        let patience = if is_in_order { Problem::PLANNED } else { Problem::PATIENCE };
+        Some(Problem {
+            patience,
+            ..self.task_problem("placement", &stuck.reason, stuck.hint.clone())
+        })
     }
 
     fn delayed_stop(&self) -> Option<Problem> {

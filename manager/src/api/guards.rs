@@ -2,14 +2,11 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use weft_manager_controller::{guards::Refusal, rollback::Restrictions};
+use weft_manager_controller::rollback::Restrictions;
 use weft_model::{Node, Service, State, Task, Time, access};
 use weft_proto::{convert::node::state as node_state, v1};
 
-use crate::{
-    Manager,
-    admit::{self, Permission},
-};
+use crate::{Manager, admit::Permission};
 
 /// Time after which a node that has not applied its assignments counts as failing to. A node that is
 /// cut off also counts as ready for less than this.
@@ -17,16 +14,6 @@ const LATE: Duration = Duration::from_secs(30);
 
 pub(super) fn notices(before: &State, after: &State) -> Vec<String> {
     access::openings(before, after).iter().map(access::Opening::notice).collect()
-}
-
-/// Runs the guards on a plan. What the caller could allow is among the notices, and no error.
-pub(super) fn check_plan(
-    manager: &Manager,
-    before: &State,
-    after: &State,
-) -> Result<(), Box<Refusal>> {
-    let manager = manager.allowing([Permission::OpenAccess, Permission::OverwriteSecrets]);
-    admit::judge(before, after, manager.core.clock.now(), manager.consent())
 }
 
 /// Returns what a rollback does with restrictions. `keeps` is the wish of its request.

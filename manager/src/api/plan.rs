@@ -23,7 +23,8 @@ pub(super) fn of(
     update: Command,
 ) -> Result<v1::PlanUpdateResponse, Status> {
     let next = applied(state, update)?;
-    super::guards::check_plan(manager, state, &next).map_err(|it| admit::status_of(&it))?;
+    admit::judge(state, &next, manager.core.clock.now(), manager.consent())
+        .map_err(|it| admit::status_of(&it))?;
     let next = next.without_grant();
     let after = resolve::service(&next, &before.id.to_string())?;
     let cost = forecast::of(&next, &after, &mut SeededIds::new(rand::random()));

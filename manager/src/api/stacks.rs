@@ -199,7 +199,7 @@ impl StackService for Api {
             draft.broken = manager.core.broken_releases(state);
             let mut answer =
                 draft.roll_back(&request, restrictions, ids, manager.core.clock.now())?;
-            draft.judge(&manager, state, request.plan)?;
+            draft.judge(&manager, state)?;
             answer.notices.extend(guards::notices(state, &draft.state));
             Ok((if request.plan { Vec::new() } else { draft.commands }, answer))
         };
@@ -246,7 +246,7 @@ async fn decide(
         draft.broken = manager.core.broken_releases(state);
         let origin = &manager.consent().origin;
         draft.as_release(request, |draft| draft.deploy(request, origin, ids, allocated))?;
-        draft.judge(manager, state, request.plan)?;
+        draft.judge(manager, state)?;
         draft.note_certificates(manager.core.clock.now());
         draft.note_openings(state);
         let commands = if request.plan { Vec::new() } else { draft.commands };
@@ -281,11 +281,9 @@ impl Draft {
     }
 
     /// Runs the guards ahead of the write: a plan has none, and an error should name its object.
-    fn judge(&self, manager: &Manager, before: &State, is_plan: bool) -> Result<(), Status> {
-        let verdict = match is_plan {
-            true => guards::check_plan(manager, before, &self.state),
-            false => admit::judge(before, &self.state, manager.core.clock.now(), manager.consent()),
-        };
+    fn judge(&self, manager: &Manager, before: &State) -> Result<(), Status> {
+        let verdict =
+            admit::judge(before, &self.state, manager.core.clock.now(), manager.consent());
         verdict.map_err(|refusal| with_subject(&admit::status_of(&refusal), refusal.subject))
     }
 

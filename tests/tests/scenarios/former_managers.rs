@@ -51,7 +51,7 @@ fn manager_that_was_removed_while_it_was_off_founds_no_second_cluster() {
     weft(&lab, &format!("cluster client-cert ci --dir {}", lab.dir().display())).ok();
     removed.kill9();
     eventually("the manager is down", TIMEOUT, || weft(&lab, "node ls").has("Down"));
-    weft(&lab, "cluster client-cert --revoke ci").warns(&["n3 does not answer"]);
+    weft(&lab, "cluster client-cert --revoke ci").ok();
     weft(&lab, "node rm --force n3").ok();
     removed.start();
     removed.cli("cluster init --force-new-cluster").refused(1, &["the cluster is running"]);

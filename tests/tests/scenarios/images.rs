@@ -203,7 +203,8 @@ fn service_pulls_its_image_on_each_node() {
     host.weft(&["service", "update", "--image", &missing, "web"])
         .refused(1, &["not found in the registry", "--no-resolve-image"]);
     assert_eq!(host.cli("service inspect web").json(), before);
-    host.weft(&["service", "create", "-d", "--name", "none", &missing]).ok();
+    host.cli(&format!("service create -d --name none {missing}")).refused(1, &["not found"]);
+    host.cli(&format!("service create -d --no-resolve-image --name none {missing}")).ok();
     eventually("the reason of a failed pull is shown", TIMEOUT, || {
         let list = host.cli("service ps --no-trunc none").text()?;
         if list.contains("team/none") && list.contains("not found") { Ok(()) } else { Err(list) }
@@ -211,7 +212,7 @@ fn service_pulls_its_image_on_each_node() {
 
     let serving = || Vec::from_iter(lab.hosts().map(|it| it.cli("ps -q").ok()));
     let before = serving();
-    host.weft(&["service", "update", "-d", "--image", &missing, "web"]).ok();
+    host.weft(&["service", "update", "-d", "--no-resolve-image", "--image", &missing, "web"]).ok();
     eventually("the successor has no image", TIMEOUT, || {
         let list = host.cli("service ps --no-trunc web").text()?;
         if list.contains("not found") { Ok(()) } else { Err(list) }

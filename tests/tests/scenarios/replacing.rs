@@ -65,7 +65,7 @@ fn changes_during_a_bad_release_outlast_its_rollback() {
             .is(r#"rollback_completed {"new":"1"}"#)?;
         sh("weft service ls --format '{{.Replicas}}'").is("2/2")
     });
-    sh("weft service rollback -d web").warns(&["the release that has failed", "unhealthy"]);
+    sh("weft service rollback -d web").refused(1, &["the one that has failed", "unhealthy"]);
 }
 
 #[test]

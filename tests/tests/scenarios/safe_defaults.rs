@@ -1,6 +1,6 @@
 //! With default settings, access gets no wider, and no secret is changed, shown or lost.
 
-use std::{process::Stdio, time::Duration};
+use std::process::Stdio;
 
 use weft_tests::{Lab, TIMEOUT, eventually};
 
@@ -28,7 +28,7 @@ fn secrets_keep_their_bytes_their_users_and_their_privacy() {
 
     sh("weft rm -f web; weft service rm t; weft secret prune -f; mkdir out; weft cluster backup out/file").ok();
     assert_eq!(sh("ls out; grep -c -a 'PRIVATE KEY' out/file || true").ok(), "file\n0");
-    let reminds = || sh("weft top || true").ok().contains("weft cluster backup-key");
+    let reminds = || sh("weft top || true").ok().contains("backups has not been saved");
     eventually("top asks for the key", TIMEOUT, || reminds().then_some(()).ok_or_else(String::new));
     sh("weft cluster backup-key -q >saved").ok();
     assert!(!reminds());
@@ -55,7 +55,7 @@ fn internal_network_stays_internal_with_a_published_port() {
 
 #[test]
 fn rotations_and_a_lost_leader_end_remote_access() {
-    let lab = Lab::cluster("safe-rotations", 1, 1);
+    let lab = Lab::cluster("safe-rotations", 3, 0);
     let sh = |script: &str| shell(&lab, 1, script);
     sh("weft cluster join-token --ttl 1h manager; weft cluster join-token --ttl 1h worker").ok();
     sh("weft cluster join-token --rotate manager").ok();
@@ -90,12 +90,12 @@ fn rotations_and_a_lost_leader_end_remote_access() {
 
     sh("rm ca.crt ci.crt ci.key").ok();
     log_in(2);
-    let on_worker =
+    let on_second =
         || lab.host(2).sh(&format!("unset WEFT_HOST; {} {} ps", weft.display(), remote(2)));
-    eventually("the worker obeys", TIMEOUT, || on_worker().text());
+    eventually("the second manager obeys", TIMEOUT, || on_second().text());
     lab.cut(2);
-    eventually("the worker refuses", TIMEOUT + Duration::from_secs(30), || {
-        let answer = on_worker();
-        answer.stderr.contains("out of touch").then_some(()).ok_or_else(|| answer.to_string())
+    eventually("it refuses when it is cut off", TIMEOUT, || {
+        let answer = on_second();
+        answer.stderr.contains("leader").then_some(()).ok_or_else(|| answer.to_string())
     });
 }

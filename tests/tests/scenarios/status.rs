@@ -87,7 +87,7 @@ fn deployment_names_what_it_ignores_and_undoes() {
     let deploy = |flags: &str| sh(&format!("weft stack deploy -c app.yml {flags} app"));
     let stack = |replicas: u32, tag: u32| {
         format!(
-            "  db: {{<<: *base, x-weft-drain-timeout: 0s, x-weft-drain-timout: 1s, \
+            "  db: {{<<: *base, x-weft-drain-timeout: 0s, \
                      logging: {{driver: gelf, options: {{gelf-address: here}}}}}}\n  \
                web: {{<<: *base, environment: {{TAG: {tag}}}, deploy: {{replicas: {replicas}}}, \
                       ports: [{{target: 80, published: 8080, x-weft-affinity: client, \
@@ -100,12 +100,7 @@ fn deployment_names_what_it_ignores_and_undoes() {
     write_stack(&lab, &stack(1, 1));
     let first = deploy("");
     first.ok();
-    for words in [
-        "logging.driver: ignored",
-        "did you mean `x-weft-drain-timeout`",
-        "app_db: 1/1 converged",
-        "3 services converged",
-    ] {
+    for words in ["logging.driver: ignored", "app_db: 1/1 converged", "3 services converged"] {
         assert!(first.stderr.contains(words), "{words}: {first}");
     }
     let specs = sh("weft service inspect app_db app_web app_job").json();

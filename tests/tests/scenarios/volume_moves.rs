@@ -37,7 +37,10 @@ fn drain_moves_volumes_and_their_image_between_nodes_behind_nat() {
     let homes = [2, 3].map(|n| lab.site(n));
     homes[0].place(2, FIRST);
     homes[1].place(3, FIRST);
-    lab.hosts().for_each(Host::start);
+    for host in lab.hosts() {
+        host.start_with(&["--insecure-registry=10.99.0.254:5000"]);
+        host.wait_until_ready();
+    }
     lab.found(1, 0);
     join(&lab, 2, "worker", "10.99.0.1:2377").ok();
     lab.nodes_ready(2);

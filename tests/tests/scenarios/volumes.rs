@@ -78,7 +78,7 @@ fn binding_outlives_its_service_and_ends_with_its_volume() {
     sh("weft volume bind data n1").refused(1, &["node n1 has no such volume"]);
     sh("weft volume forget other").refused(1, &["not bound"]);
 
-    warns(&remove_service(&lab, "db"), "volume data stays on n2");
+    assert_eq!(remove_service(&lab, "db").stderr, "");
     for prune in ["weft volume prune -af", "weft volume prune -af --filter until=0s"] {
         warns(&on_worker(prune), "volume data has the data of a service");
     }

@@ -96,7 +96,6 @@ objects! {
 /// The names under which the settings for tuning are stored, apart from the [`numbers`].
 const NAME: &str = "Name";
 const LABELS: &str = "Labels";
-const EXTERNAL_CAS: &str = "CAConfig.ExternalCAs";
 
 /// Returns each number for tuning with its stored name and Swarm's default.
 fn numbers(spec: &mut SwarmSpec) -> [(&'static str, &mut u64, u64); 6] {
@@ -181,7 +180,6 @@ impl Swarm {
         }
         swarm.spec.name = stored(tuning, NAME).unwrap_or(swarm.spec.name);
         swarm.spec.labels = stored(tuning, LABELS).unwrap_or_default();
-        swarm.spec.ca.external = stored(tuning, EXTERNAL_CAS).unwrap_or_default();
         swarm
     }
 }
@@ -197,7 +195,7 @@ pub struct Settings {
 }
 
 impl SwarmSpec {
-    pub fn into_settings(mut self) -> Settings {
+    pub fn into_settings(mut self, report: &mut crate::report::Report) -> Settings {
         let mut tuning = SwarmTuning::default();
         // Clients send back what they have read, so defaults are left out.
         let mut store = |name: &str, value: Value, default: Value| {
@@ -220,7 +218,12 @@ impl SwarmSpec {
         } = self;
         store(NAME, name.into(), "default".into());
         store(LABELS, labels.into_iter().collect(), Map::new().into());
-        store(EXTERNAL_CAS, external.into(), Value::Array(Vec::new()));
+        if !external.is_empty() {
+            report.refuse(
+                "CAConfig.ExternalCAs",
+                "Weft signs all certificates itself; give it your root with --ca-cert",
+            );
+        }
         let next_root = (force_rotate > 0 || !key.is_empty()).then_some((certificate, key));
         let cert_expiry = nonzero_span(Some(cert_expiry));
         Settings { task_history_limit, cert_expiry, autolock, next_root, tuning }

@@ -22,7 +22,7 @@ pub struct StackRelease {
     /// Empty if unknown.
     #[serde(default)]
     pub actor: String,
-    /// Whether a single command has made it, which has replaced no task.
+    /// Whether a single command has made it, which has replaced no task, or only the content of a secret.
     #[serde(default, skip_serializing_if = "is_default")]
     pub adjusts: bool,
     /// Whether the managers have made it by themselves, after a failure.

@@ -55,10 +55,13 @@ impl State {
         of_maps(&self.secrets, &next.secrets)
     }
 
-    /// Returns this state with a changed service as it was, to judge that change beside all others.
+    /// Returns this state with a changed service as it was, to judge that change beside all others. It
+    /// has the earlier releases: the one that records a change must not vouch for it.
     #[must_use]
-    pub fn without_change(&self, change: &Pair<'_, Service>) -> Self {
+    pub fn without_change(&self, before: &Self, change: &Pair<'_, Service>) -> Self {
         let mut state = self.clone();
+        state.stack_releases.clone_from(&before.stack_releases);
+        state.stack_changes.clone_from(&before.stack_changes);
         match (change.old, change.new) {
             (Some(old), _) => state.services.insert_mut(old.id, Arc::clone(old)),
             (None, Some(new)) => state.services.remove_mut(&new.id),

@@ -6,11 +6,21 @@ use super::{Rule, State};
 use crate::{
     command::Command,
     object::{Service, StackRelease, UpdateState},
+    secret::SecretKind,
+    spec::ServiceSpec,
     stack,
 };
 
 /// Number of removed stacks whose histories are kept.
 const REMOVED_KEPT: usize = 50;
+
+/// No rollback of a stack returns to an earlier content of a secret.
+fn unrotated(spec: &ServiceSpec) -> ServiceSpec {
+    let mut spec = spec.clone();
+    let secrets = spec.container.secrets.iter_mut().filter(|it| it.kind == SecretKind::Secret);
+    secrets.for_each(|usage| usage.version = None);
+    spec
+}
 
 impl State {
     /// Returns all releases of a stack, the oldest first.
@@ -21,7 +31,7 @@ impl State {
         all
     }
 
-    /// Returns the newest release that has changed more than numbers, rules or routes by a single
+    /// Returns the newest release that has changed more than numbers, rules, routes or secrets by a single
     /// command, and the releases after it.
     pub fn current_releases(&self, stack: &str) -> Vec<&StackRelease> {
         let mut all = self.stack_history(stack);
@@ -58,14 +68,15 @@ impl State {
         {
             return;
         }
-        let adjusts = has_same_services && pairs().all(|(old, new)| old.makes_same_tasks(new));
+        let adjusts = has_same_services
+            && pairs().all(|(old, new)| unrotated(old).makes_same_tasks(&unrotated(new)));
         if self.stack_history(stack).is_empty() && !old.is_empty() {
             // The stack is older than its history, and this change can be rolled back too.
             let first = StackRelease { actor: String::new(), ..before.next_release(stack) };
             self.push_change(stack, first);
         }
         if !adjusts && before.has_halted_update(stack) {
-            self.mark_current_failed(stack);
+            self.mark_current(stack, true);
         }
         let is_automatic = self.note().is_none();
         let release = StackRelease { adjusts, is_automatic, ..self.next_release(stack) };
@@ -85,15 +96,17 @@ impl State {
         self.stack_services(stack).any(has_halted)
     }
 
-    pub(super) fn mark_current_failed(&mut self, stack: &str) {
+    pub(super) fn mark_current(&mut self, stack: &str, has_failed: bool) {
         let numbers = Vec::from_iter(self.current_releases(stack).iter().map(|it| it.number));
-        self.mark_failed(stack, &numbers);
+        self.mark(stack, &numbers, has_failed);
     }
 
-    pub(super) fn mark_failed(&mut self, stack: &str, numbers: &[u64]) {
+    pub(super) fn mark(&mut self, stack: &str, numbers: &[u64], has_failed: bool) {
         let lists = [self.stack_releases.get_mut(stack), self.stack_changes.get_mut(stack)];
         for release in lists.into_iter().flatten().flat_map(|all| Arc::make_mut(all).iter_mut()) {
-            release.failed |= numbers.contains(&release.number);
+            if numbers.contains(&release.number) {
+                release.failed = has_failed;
+            }
         }
     }
 

@@ -88,8 +88,9 @@ impl State {
         after_failure: bool,
         restores: Option<u64>,
     ) -> Applied {
-        if after_failure {
-            self.mark_current_failed(stack);
+        // The rollback of its services has marked the release, which may have worked all the same.
+        if after_failure || restores.is_some() {
+            self.mark_current(stack, after_failure);
         }
         let mut all = self.stack_releases(stack).to_vec();
         if let Some(last) = all.last_mut().filter(|_| !self.follows(Rule::EachChangeIsReleased)) {
@@ -137,7 +138,7 @@ impl State {
         let history = self.stack_history(stack).into_iter().rev();
         let with_spec = history.take_while(has_spec).filter(|release| release.number >= oldest);
         let numbers = Vec::from_iter(with_spec.map(|release| release.number));
-        self.mark_failed(stack, &numbers);
+        self.mark(stack, &numbers, true);
     }
 
     pub(super) fn forget_releases(&mut self, stack: &str) -> Applied {

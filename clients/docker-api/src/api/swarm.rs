@@ -59,7 +59,7 @@ impl InitRequest {
     pub fn into_proto(self, report: &mut Report) -> v1::InitRequest {
         let Self { spec, node, data_path_port, pools, subnet_size, force, autolock } = self;
         let Settings { task_history_limit, cert_expiry, autolock: in_spec, next_root, tuning } =
-            spec.into_settings();
+            spec.into_settings(report);
         if next_root.is_some() {
             report.refuse(
                 "Spec.CAConfig",
@@ -222,7 +222,7 @@ pub async fn leave(call: &Call) -> Reply {
 
 pub async fn update(call: &Call) -> Reply {
     let Settings { task_history_limit, cert_expiry, autolock, next_root, tuning } =
-        call.body(|spec: SwarmSpec, _| spec.into_settings()).await?;
+        call.body(|spec: SwarmSpec, report| spec.into_settings(report)).await?;
     let version = call.query.object_version()?;
     change!(
         call,

@@ -15,8 +15,12 @@ pub(super) fn check(change: &Change<'_>) -> Result<(), Box<Refusal>> {
         {
             continue;
         }
-        writers::claim(&change.after.without_change(&pair), new, &change.consent.origin)
-            .map_err(|rejected| Refusal::of_service(&new.name, rejected))?;
+        writers::claim(
+            &change.after.without_change(change.before, &pair),
+            new,
+            &change.consent.origin,
+        )
+        .map_err(|rejected| Refusal::of_service(&new.name, rejected))?;
     }
     Ok(())
 }

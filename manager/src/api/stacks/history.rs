@@ -40,7 +40,8 @@ fn progress(state: &State, stack: &str) -> Option<Progress> {
             || (hold::has_same(state, release, service)
                 && (service.spec.mode.is_job() || !is_rotation));
         if service.spec.mode.is_job() {
-            let has_run = is_kept && release.restores.is_none() && hold::is_awaited(state, service);
+            let is_deployment = release.restores.is_none() && !release.is_automatic;
+            let has_run = is_kept && is_deployment && hold::is_awaited(state, service);
             return hold::failure(state, service).filter(|_| has_run).map(|_| Progress::Failed);
         }
         let update = service.update.as_ref().filter(|it| is_kept && it.started >= release.time)?;

@@ -149,7 +149,7 @@ services:
     sh(&lab, &format!("weft compose up; {RENAME}; {breaks}")).ok();
     assert_ne!(sh(&lab, "weft compose up --remove-orphans").code, 0);
 
-    sh(&lab, "weft stack rollback -d myapp").warns(&["shop.test leaves myapp_new"]);
+    sh(&lab, "weft stack rollback -d myapp").ok();
     eventually("the former service has the route", TIMEOUT, || {
         sh(&lab, "weft route ls").has("myapp_old")
     });

@@ -131,12 +131,14 @@ fn image_that_does_not_fit_leaves_a_manager_its_reserve_and_no_layers() {
         ))
         .ok();
     let layers = "for n in 1 2 3 4; do mkdir $n; head -c 4M /dev/zero | split -b 64k - $n/; tar -cf $n.tar $n; done";
-    let archive = lab.build_image("large:1", ARCHITECTURE, layers).display().to_string();
+    let empty = lab.registry(5000);
+    let image = format!("{}/large:1", empty.address);
+    let archive = lab.build_image(&image, ARCHITECTURE, layers).display().to_string();
     manager.weft(&["load", "-i", &archive]).refused(1, &["no space left", "80 MB must stay free"]);
 
     worker.weft(&["load", "-i", &archive]).ok();
     let place = format!("--constraint=node.hostname=={}", manager.name());
-    manager.weft(&["service", "create", "-d", "--name", "large", &place, "large:1"]).ok();
+    manager.weft(&["service", "create", "-d", "--name", "large", &place, &image]).ok();
     shows(manager, &["service", "ps", "--no-trunc", "large"], "no space left");
     manager.cli("service rm large").ok();
     eventually("no layer is left", TIMEOUT, || {

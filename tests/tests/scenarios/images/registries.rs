@@ -3,7 +3,7 @@
 use weft_mock_registry::{Login, Quirk, Rules};
 use weft_tests::{Lab, weft_binary};
 
-use super::{REGISTRY, shows};
+use super::REGISTRY;
 
 #[test]
 fn mirror_with_a_path_and_name_in_an_insecure_range_are_used() {
@@ -61,6 +61,6 @@ fn service_needs_no_credential_helper_and_downloads_each_manifest_once() {
     assert_eq!(downloads.count(), 1);
 
     let image = format!("{}/team/web:1", private.address);
-    host.weft(&["service", "create", "-d", "--name", "private", &image]).ok();
-    shows(host, &["service", "ps", "--no-trunc", "private"], "docker-credential-absent");
+    host.weft(&["service", "create", "-d", "--name", "private", &image])
+        .refused(1, &["docker-credential-absent"]);
 }

@@ -194,14 +194,20 @@ fn sent_image_takes_layers_from_nodes_and_survives_the_first() {
 #[ignore = "soak: a further case"]
 fn image_without_a_registry_outlives_the_nodes_that_had_it() {
     let lab = cluster("send-drained", 1, 2);
-    let id = load(&lab, lab.host(3), "app:1", 2);
-    lab.host(1).cli("service create -d --name app --replicas 0 app:1 sleep 1000").ok();
+    let empty = lab.registry(5000);
+    let deploy = |name: &str, holder: usize, layers: usize| {
+        let image = format!("{}/{name}:1", empty.address);
+        let id = load(&lab, lab.host(holder), &image, layers);
+        let line = format!("service create -d --name {name} --replicas 0 {image} sleep 1000");
+        lab.host(1).cli(&line).ok();
+        id
+    };
+    let id = deploy("app", 3, 2);
     lab.host(1).cli("node update --availability drain n3").ok();
     for holder in [1, 2] {
         shows(lab.host(holder), &["images", "-aq", "--no-trunc"], &id);
     }
-    let later = load(&lab, lab.host(2), "later:1", 1);
-    lab.host(1).cli("service create -d --name later --replicas 0 later:1 sleep 1000").ok();
+    let later = deploy("later", 2, 1);
     eventually("a new image gets its second copy", TIMEOUT, || {
         lab.host(1).cli("images -aq --no-trunc").has(&later)
     });

@@ -60,8 +60,7 @@ fn one_download_serves_the_cluster_and_outlasts_tag_and_registry() {
     runs(late, "web", &second);
     manager.cli("service rollback web").ok();
     runs(late, "web", &first);
-    let again = create(manager, "again", &[&name]);
-    assert!(again.code == 0 && again.stderr.contains("using the image of service web"), "{again}");
+    create(manager, "again", &[&name]).refused(1, &["cannot connect"]);
 }
 
 #[test]
@@ -91,8 +90,14 @@ fn service_keeps_its_own_image_while_the_registry_is_away() {
         format!("stack deploy -d -c {} prod", file.display()),
         format!("service update -d --image {name} prod_web"),
     ] {
-        let done = manager.cli(&command);
-        assert!(done.code == 0 && done.stderr.contains("the image of service prod_web"), "{done}");
+        let image = || {
+            manager
+                .cli("service inspect -f {{.Spec.TaskTemplate.ContainerSpec.Image}} prod_web")
+                .ok()
+        };
+        let before = image();
+        manager.cli(&command).warns(&["keep the image that they have"]);
+        assert_eq!(image(), before);
     }
 }
 
@@ -101,11 +106,11 @@ fn service_keeps_its_own_image_while_the_registry_is_away() {
 fn image_that_is_loaded_on_one_node_runs_on_all_of_its_platform() {
     let lab = hosts("image-loaded", 3);
     lab.found(1, 2);
-    // Nothing listens on the lab's switch.
     let (manager, name) = (lab.host(1), "10.99.0.254:5000/app:1");
     let id = load(&lab, lab.host(3), name, 1);
-    let created = create(manager, "app", &[name]);
-    assert!(created.code == 0 && created.stderr.contains("the image of node n3"), "{created}");
+    create(manager, "app", &[name]).refused(1, &["cannot connect", "load the image on a manager"]);
+    let _empty = lab.registry(5000);
+    create(manager, "app", &[name]).ok();
     lab.hosts().for_each(|host| runs(host, "app", &id));
 
     load(&lab, lab.host(2), name, 1);

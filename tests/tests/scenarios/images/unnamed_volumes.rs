@@ -36,8 +36,8 @@ fn each_command_that_starts_or_ends_a_task_warns_first_and_once() {
         "service rebalance --plan s_db",
         "service update --plan --mount-add dst=/data s_db",
         "service scale s_db=0",
-        "service rollback s_db",
-        "stack rm s",
+        "service scale s_db=1 >/dev/null 2>&1; weft service rollback s_db",
+        "service rollback s_db >/dev/null 2>&1; weft stack rm s",
         &format!("service create --init --name s_db --mount src=kept,dst=/v {image}"),
     ] {
         warns(command);

@@ -66,13 +66,13 @@ fn quiet_release_is_probed_and_the_history_blames_it() {
     let history = || stage.weft("stack history --format {{.State}} shop").ok().replace('\n', " ");
     up("RELEASE=1").ok();
     up("MODE=hang").refused(1, &["rolled back: GET shop.test/ gets no answer"]);
-    assert_eq!(history(), "current failed");
+    assert_eq!(history(), "replaced failed current");
     site.await_answer();
 
     // The old release fails too, so there is nothing to return to.
     site.set_mode("500");
     up("RELEASE=3").refused(1, &["route shop.test", "gets 500"]);
     up("MODE=ok").ok();
-    assert_eq!(history(), "replaced failed failed current");
+    assert_eq!(history(), "replaced failed replaced failed current");
     assert!(stage.webhook.alerts().iter().any(|alert| alert.subject == "rollback shop_web"));
 }

@@ -59,11 +59,11 @@ fn the_others_return_with_a_failed_service_unless_they_write_data() {
     comes_to(&lab, "web", "1 key2");
     comes_to(&lab, "db", "2 key2");
     let weft = |line: &str| lab.host(1).cli(line);
-    assert!(weft("top").stdout.contains("weft stack rollback s"), "{}", weft("top"));
+    weft("top").prints(&["release 2 is half applied"]);
     weft("service rollback s_web").refused(1, &["rolled back already"]);
     weft("stack rollback s").ok();
     comes_to(&lab, "db", "1 key2");
-    assert!(!weft("top").stdout.contains("weft stack rollback s"), "{}", weft("top"));
+    weft("top").prints(&["All nodes and services are healthy"]);
 
     let releases = || weft("stack history -q s").ok().lines().count();
     let before = releases();

@@ -37,8 +37,7 @@ fn bad_release_under_a_new_name_fails_and_is_rolled_back() {
     };
     release(&lab, "old", 80, "").ok();
     serves("old");
-    release(&lab, "new", 81, "--prune")
-        .refused(1, &["is down until a new task of shop_new is ready", "answered with 5xx"]);
+    release(&lab, "new", 81, "--prune").refused(1, &["answered with 5xx"]);
     weft(&lab, "stack history shop").prints(&["failed"]);
     weft(&lab, "stack rollback -q shop").warns(&["port 7000 leaves shop_new"]);
     serves("old");

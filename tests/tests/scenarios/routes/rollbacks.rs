@@ -49,7 +49,9 @@ fn deploy(lab: &Lab, paths: Paths, failure_action: Option<&str>) -> i32 {
     let services = json!({ "web": service(lab, "web", paths[0]), "next": next });
     let file = lab.dir().join("shop.yml");
     fs::write(&file, json!({ "services": services }).to_string()).expect("the lab is writable");
-    weft(lab, &format!("stack deploy -q -c {} shop", file.display())).code
+    // The first file of a case may lack a restricted route that the removed stack had.
+    let flag = if failure_action.is_none() { "--open-access" } else { "" };
+    weft(lab, &format!("stack deploy -q {flag} -c {} shop", file.display())).code
 }
 
 /// `command` is the way back of a paused release; without one, Weft rolls back.

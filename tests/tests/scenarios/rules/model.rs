@@ -99,7 +99,7 @@ fn verdicts_equal_those_of_the_model() {
             }
         }
         fs::write(&file, stack.to_string()).unwrap();
-        weft(&lab, &format!("stack deploy -c {} s", file.display())).ok();
+        weft(&lab, &format!("stack deploy --open-access -c {} s", file.display())).ok();
         let check = |from: usize| {
             let mut cases = Vec::new();
             for (to, [accept, _]) in lists.iter().enumerate().filter(|(to, _)| *to != from) {

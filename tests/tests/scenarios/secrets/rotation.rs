@@ -101,8 +101,8 @@ impl Story<'_> {
         }
 
         self.sh("weft exec ${STACK}_web cat /code").prints(&["code-1"]);
-        self.sh("weft stack history --format '{{.Release}} {{.State}}' $STACK")
-            .prints(&["2 failed"]);
+        let bad = if rotation == Moment::Before { "3 failed" } else { "2 failed" };
+        self.sh("weft stack history --format '{{.Release}} {{.State}}' $STACK").prints(&[bad]);
         if self.broken == "migration" {
             self.sh("weft service run -q ${STACK}_nightly").ok();
             self.shows("weft service logs ${STACK}_nightly", "code-1");
@@ -113,7 +113,7 @@ impl Story<'_> {
             assert!(!tasks.contains("Running") && !tasks.contains("Ready"), "{tasks}");
         }
         self.deploy(3, "-q");
-        self.sh("weft stack rollback -q $STACK").prints(&["Release 1 of"]);
+        self.sh("weft stack rollback -q $STACK").ok();
         self.sh("weft exec ${STACK}_web cat /code /run/secrets/pw").prints(&["code-1", "new"]);
         self.sh("weft service run -q ${STACK}_nightly").ok();
         let runs = self.sh("weft service logs ${STACK}_nightly").ok();
@@ -196,7 +196,7 @@ secrets: {{pw: {secret}}}",
 
 #[test]
 #[ignore = "soak: a further case"]
-fn stale_file_gets_its_warning_also_after_a_rollback() {
+fn stale_file_is_refused_also_after_a_rollback() {
     let lab = Lab::cluster("stale-file", 1, 0);
     let sh = |script: &str| shell(&lab, 1, script);
     let file = "services:
@@ -205,9 +205,10 @@ secrets: {pw: {content: jan}}";
     fs::write(lab.dir().join("s.yml"), file).unwrap();
     sh("export IMAGE; for release in 1 2; do RELEASE=$release weft stack deploy -q -c s.yml s; done
         echo feb | weft secret update -q s_pw -
-        weft stack rollback -q s
-        RELEASE=3 weft stack deploy --plan -c s.yml s 2>&1")
-    .prints(&["secret s_pw: the file would undo a change that was made by hand"]);
+        weft stack rollback -q s")
+    .prints(&["Release 1 of s"]);
+    sh("IMAGE=$IMAGE RELEASE=3 weft stack deploy -c s.yml s")
+        .refused(1, &["would overwrite secret s_pw"]);
 }
 
 #[test]

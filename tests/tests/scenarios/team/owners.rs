@@ -361,5 +361,5 @@ fn next_holder_of_a_name_gets_neither_its_requests_nor_its_certificate() {
     };
     front.deploy("-d front", secured("front", "c.test")).ok();
     back.deploy("-d back", secured("back", "c.test/api"))
-        .refused(1, &["another stack's certificate"]);
+        .refused(1, &["in use outside of the user's stacks"]);
 }
