@@ -81,6 +81,7 @@ impl SecretService for Api {
         request: Request<v1::UpdateSecretRequest>,
     ) -> Answer<v1::UpdateSecretResponse> {
         let request = request.into_inner();
+        let is_by_hand = !request.refuse_other_stack;
         let choice = |state: &State, _: &mut dyn IdSource| {
             let secret = find(state, request.kind, &request.secret)?;
             let mut labels = secret.spec.labels.clone();
@@ -90,7 +91,8 @@ impl SecretService for Api {
                 labels.remove(weft_model::secret::UNDEPLOYED_LABEL);
             }
             let is_new = request.data.as_ref().is_some_and(|data| data[..] != *secret.data.bytes());
-            if is_new && secret.spec.kind == SecretKind::Secret && stack::name(&labels).is_some() {
+            let is_secret = secret.spec.kind == SecretKind::Secret;
+            if is_new && is_by_hand && is_secret && stack::name(&labels).is_some() {
                 labels.insert(weft_model::secret::BY_HAND_LABEL.to_owned(), true.to_string());
             }
             if request.refuse_other_stack && is_new {
@@ -101,7 +103,7 @@ impl SecretService for Api {
                 update(state, &secret, expect, labels, request.data.as_deref(), |_| true)?;
             Ok(([vec![command], updates].concat(), secret.id.to_string()))
         };
-        let manager = self.manager()?.allowing([Permission::OverwriteSecrets]);
+        let manager = self.manager()?.allowing(is_by_hand.then_some(Permission::OverwriteSecrets));
         let id = manager.decide_all(named(&request)?, choice).await?;
         let id = id.unwrap_or_else(|| request.secret.clone());
         let state = self.manager()?.view();

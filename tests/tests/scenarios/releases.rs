@@ -70,7 +70,7 @@ fn canaries_rollbacks_and_their_logs() {
         "release 3"
     );
     weft("stack rm s").ok();
-    weft("stack history s").refused(1, &["no releases"]);
+    weft("stack history s").prints(&["removed"]);
 }
 
 #[test]

@@ -96,6 +96,6 @@ fn rotations_and_a_lost_leader_end_remote_access() {
     lab.cut(2);
     eventually("it refuses when it is cut off", TIMEOUT, || {
         let answer = on_second();
-        answer.stderr.contains("leader").then_some(()).ok_or_else(|| answer.to_string())
+        answer.stderr.contains("quorum is lost").then_some(()).ok_or_else(|| answer.to_string())
     });
 }
