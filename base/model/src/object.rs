@@ -31,7 +31,7 @@ pub use node::{
 };
 pub use node_health::{NodeHealth, Shortage};
 pub use plugin::{Allocation, DriverState, NodePlugin, PluginPool, PluginResource, Release};
-pub use route_move::RouteMove;
+pub use route_move::{Rejection, RouteMove};
 pub use runs::{JobResult, JobRun, JobRuns, SkipReason};
 pub use service::{Cause, Drain, Service, Slot, Task, TaskStatus, UpdateState, UpdateStatus};
 pub use stack_release::StackRelease;

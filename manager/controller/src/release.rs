@@ -3,14 +3,19 @@
 use std::{fmt, sync::Arc};
 
 use weft_model::{
-    Service, State,
-    object::{StackRelease, UpdateState},
+    Service, State, Task,
+    object::{Cause, StackRelease, UpdateState},
     secret::SecretKind,
-    spec::ServiceSpec,
+    spec::{ServiceSpec, UpdateConfig},
     stack,
 };
 
 use crate::hold;
+
+use crate::route_moves;
+
+/// Number of failures in a row after which a new service counts as failed.
+const FAILED_STARTS: u32 = 3;
 
 /// Why a service does not return with its release by itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,6 +49,16 @@ impl<'a> Failed<'a> {
         deployments.any(|it| it.number == first.number).then_some(Self { first, target })
     }
 
+    /// Like [`Self::of`], for a service that the last deployment has created.
+    pub(crate) fn of_new(state: &'a State, service: &Service) -> Option<Self> {
+        let stack = stack::name(&service.spec.labels)?;
+        let first =
+            state.stack_releases(stack).last().filter(|it| it.time <= service.meta.created)?;
+        let history = state.stack_history(stack);
+        let target = history.into_iter().rfind(|it| it.number < first.number && !it.failed)?;
+        Some(Self { first, target })
+    }
+
     /// Returns the services that have got their tasks since the target and by the failed release, each
     /// with the spec to return to.
     pub(crate) fn changed(&self, state: &State) -> Vec<(Arc<Service>, ServiceSpec)> {
@@ -64,6 +79,31 @@ impl<'a> Failed<'a> {
 pub fn has_begun(state: &State, service: &Service) -> bool {
     let mut tasks = state.tasks_of(service.id);
     tasks.any(|task| task.spec_version == service.spec_version && task.node.is_some())
+}
+
+/// Returns the last task of a service that has never been updated, and fails again and again.
+pub fn failed_start<'a>(state: &'a State, service: &Service) -> Option<&'a Task> {
+    let tasks = || state.tasks_of(service.id).map(|task| &**task);
+    let has_failed = |task: &&Task| {
+        task.attempt + 1 >= FAILED_STARTS
+            && matches!(task.cause(), Some(Cause::Failed | Cause::Unhealthy))
+    };
+    let last = tasks().filter(has_failed).max_by_key(|task| task.status.since)?;
+    let watch = service.spec.update.monitor.unwrap_or(UpdateConfig::MONITOR);
+    let has_recovered = tasks().any(|task| {
+        task.is_ready() && task.ran_since.is_some_and(|since| state.now().since(since) > watch)
+    });
+    (service.previous.is_none() && !service.spec.mode.is_job() && !has_recovered).then_some(last)
+}
+
+/// Returns whether a service that the last deployment of its stack has brought does not work.
+pub fn is_failed_newcomer(state: &State, service: &Service) -> bool {
+    let last = stack::name(&service.spec.labels).and_then(|it| state.stack_releases(it).last());
+    let is_new = last.is_some_and(|release| release.time <= service.meta.created);
+    route_moves::rejection(state, service).is_some()
+        || is_new
+            && failed_start(state, service).is_some()
+            && !state.tasks_of(service.id).any(|task| task.is_ready())
 }
 
 /// Returns why a service keeps its present spec when another one is rolled back.
@@ -124,6 +164,10 @@ pub fn half_applied<'a>(state: &'a State, stack: &'a str) -> Option<HalfApplied<
     let mut found = HalfApplied { number: release.number, failed: Vec::new(), applied: Vec::new() };
     for service in state.stack_services(stack).filter(|it| !it.spec.mode.is_job() && !it.stopped) {
         let Some(released) = release.service(&service.spec.name) else { continue };
+        if is_failed_newcomer(state, service) {
+            found.failed.push(service);
+            continue;
+        }
         let Some(earlier) = before.service(&released.name) else { continue };
         if earlier.makes_same_tasks(released) || hold::is_awaited(state, service) {
             continue;

@@ -5,11 +5,13 @@ use std::{sync::Arc, time::Duration};
 use weft_model::{
     Command, Service, State, Time,
     command::UpdateKind,
-    object::RouteMove,
+    object::{Rejection, RouteMove},
     spec::{Route, ServiceSpec, UpdateConfig},
 };
 
 use crate::draft::Draft;
+
+use crate::clearance::POLL;
 
 /// Time for the edges to follow a switch, before the former service loses its tasks.
 const FOLLOW: Duration = Duration::from_secs(2);
@@ -47,7 +49,13 @@ pub fn prepare(
         let serves = present.is_none_or(|it| it.serving() == name) && can_serve(holder);
         let moving = |removes| {
             let switched = present.filter(|_| is_under_way).and_then(|it| it.switched);
-            let moving = RouteMove { from: name.clone(), to: heir.to_owned(), removes, switched };
+            let moving = RouteMove {
+                from: name.clone(),
+                to: heir.to_owned(),
+                removes,
+                switched,
+                rejected: None,
+            };
             (Some(&moving) != present)
                 .then(|| Command::MoveRoute { route: route.to_string(), moving })
         };
@@ -74,6 +82,28 @@ pub(crate) fn is_heir(state: &State, service: &Service) -> bool {
     state.route_moves().any(|(_, moving)| moving.to == service.spec.name)
 }
 
+/// Returns whether a service has just got a route, and its answers decide whether it keeps that.
+pub fn is_on_trial(state: &State, service: &Service) -> bool {
+    service.spec.max_errors_ppm.is_some()
+        && state.route_moves().any(|(_, it)| it.to == service.spec.name && it.switched.is_some())
+}
+
+/// Returns why a service does not get the routes that were to move to it.
+pub fn rejection<'a>(state: &'a State, heir: &Service) -> Option<&'a str> {
+    state.route_moves().find_map(|(_, moving)| moving.rejection_of(heir))
+}
+
+/// Leaves the routes of a service that has failed with those that had them.
+pub(crate) fn reject(draft: &mut Draft, heir: &Service, cause: &str) {
+    let state = draft.state().clone();
+    let rejected = Some(Rejection { spec_version: heir.spec_version, cause: cause.to_owned() });
+    for (route, moving) in state.route_moves().filter(|(_, it)| it.to == heir.spec.name) {
+        let moving =
+            RouteMove { switched: None, rejected: rejected.clone(), ..RouteMove::clone(moving) };
+        draft.decide(Command::MoveRoute { route: route.clone(), moving });
+    }
+}
+
 /// Returns the update that takes some routes from a service, and leaves its way back as it is.
 pub fn without(service: &Service, is_lost: &dyn Fn(&Route) -> bool) -> Command {
     let mut spec = ServiceSpec::clone(&service.spec);
@@ -87,15 +117,23 @@ pub(crate) fn run(draft: &mut Draft) {
     let state = draft.state().clone();
     for (route, moving) in state.route_moves() {
         let Some(former) = draft.state().service_named(&moving.from).cloned() else { continue };
+        let Some(heir) = state.service_named(&moving.to) else { continue };
+        let is_cleared = draft.clearances.as_ref().is_none_or(|all| all.may_finish(heir));
         let due = match moving.switched {
-            None => state.service_named(&moving.to).and_then(|heir| proved_at(&state, heir)),
+            None if moving.rejection_of(heir).is_some() => None,
+            None => proved_at(&state, heir),
+            Some(_) if is_on_trial(&state, heir) && !is_cleared => Some(draft.now() + POLL),
             Some(_) => relieved_at(&state, &former),
         };
         match (due, moving.switched) {
             (None, _) => {}
             (Some(due), _) if due > draft.now() => draft.wake(due),
             (Some(_), None) => {
-                let moving = RouteMove { switched: Some(draft.now()), ..RouteMove::clone(moving) };
+                let moving = RouteMove {
+                    switched: Some(draft.now()),
+                    rejected: None,
+                    ..RouteMove::clone(moving)
+                };
                 draft.decide(Command::MoveRoute { route: route.clone(), moving });
             }
             (Some(_), Some(_)) if moving.removes => {

@@ -12,8 +12,9 @@ use crate::{
     draft::Draft,
     hold,
     members::primary::{self, Verdict},
+    release,
     rollout::{self, Rollout},
-    slots,
+    route_moves, slots,
 };
 
 /// Start of the status message during a rollback.
@@ -25,6 +26,7 @@ pub(crate) fn run(draft: &mut Draft) {
         // The failure of a fellow may have changed the service in this loop.
         let Some(service) = draft.state().service(id).cloned() else { continue };
         take_back_job(draft, &service);
+        judge_heir(draft, &service);
         let Some(update) = service.update_in_progress().filter(|_| !service.stopped) else {
             continue;
         };
@@ -89,8 +91,27 @@ fn take_back_job(draft: &mut Draft, job: &Service) {
 /// Returns the commands that take back a release whose tasks run, but answer badly.
 pub fn reject(state: &State, now: Time, service: &Service, cause: &str) -> Vec<Command> {
     let mut draft = Draft::new(state, now);
-    take_back(&mut draft, service, cause);
+    match service.release_on_trial() {
+        Some(_) => take_back(&mut draft, service, cause),
+        None => take_back::with_heir(&mut draft, service, cause),
+    }
     draft.finish().commands
+}
+
+/// Takes back the release of a new service that was to get a route, and keeps failing.
+fn judge_heir(draft: &mut Draft, service: &Service) {
+    let state = draft.state().clone();
+    if service.spec.update.failure_action == FailureAction::Rollback
+        && route_moves::is_heir(&state, service)
+        && route_moves::rejection(&state, service).is_none()
+        && let Some(failed) = release::failed_start(&state, service)
+    {
+        take_back::with_heir(
+            draft,
+            service,
+            &format!("{} failed: {}", failed.name(), reason(failed)),
+        );
+    }
 }
 
 fn judge_primary(draft: &mut Draft, service: &Service, update: &UpdateStatus) {

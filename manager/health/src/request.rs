@@ -89,6 +89,12 @@ impl Request {
         Some(Self { page: page.to_owned(), ..Self::default() })
     }
 
+    /// Says how a probe has failed, if it has.
+    pub fn probe_failure(&self) -> Option<String> {
+        let is_answered = matches!(self.outcome(), Outcome::Answered | Outcome::Unsupported);
+        (!is_answered).then(|| self.failure_text())
+    }
+
     /// Says how it has failed.
     pub(crate) fn failure_text(&self) -> String {
         match self.status {

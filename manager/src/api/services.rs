@@ -10,6 +10,7 @@ use weft_manager_controller::{
     ingress,
     volumes::notices,
 };
+use weft_model::spec::ContainerSpec;
 use weft_model::{
     Command, Service, ServiceId, State, access,
     command::UpdateKind,
@@ -247,6 +248,18 @@ pub(super) fn requested_update(
     completed_update(state, service, request, &complete::Completed::default(), source)
 }
 
+/// Docker's client sends `TAG@DIGEST` where Weft's sends `TAG`. That alone must replace no task.
+fn keep_image_name(new: &mut ContainerSpec, present: &ContainerSpec) {
+    let identity = |spec: &ContainerSpec| {
+        let digest = spec.image_pin.as_ref().map(|pin| &pin.digest).filter(|it| !it.is_empty())?;
+        Some((spec.image.split('@').next()?.to_owned(), digest.clone()))
+    };
+    if identity(new).is_some() && identity(new) == identity(present) {
+        new.image.clone_from(&present.image);
+        new.image_pin.clone_from(&present.image_pin);
+    }
+}
+
 fn completed_update(
     state: &State,
     service: &Service,
@@ -261,6 +274,7 @@ fn completed_update(
     let mut wire = changes::service(&service.spec, request).map_err(|error| invalid(&error))?;
     completed.pin_image(&mut wire, &service.spec);
     let mut spec = parse_spec(state, &wire, source)?;
+    keep_image_name(&mut spec.container, &service.spec.container);
     if request.keep_limits && !spec.container.is_confined() {
         state.keep_confined(&mut spec);
     }

@@ -2,12 +2,13 @@
 //! go on, or takes it back. Only the latter enters the log.
 
 mod hearing;
+mod heir;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use hearing::Hearing;
 use tokio_util::task::AbortOnDropHandle;
-use weft_manager_controller::{clearance::Clearances, ids::IdSource, update};
+use weft_manager_controller::{clearance::Clearances, ids::IdSource, route_moves, update};
 use weft_model::{Service, ServiceId, State};
 
 use crate::shared::{Core, OnBehalf};
@@ -27,7 +28,7 @@ pub(super) async fn run(core: Arc<Core>) {
         trials
             .retain(|release, trial| on_trial(&state, *release).is_some() && !trial.is_finished());
         change_clearances(&core, |all| all.0.retain(|release, _| trials.contains_key(release)));
-        for service in state.services().filter(|service| Clearances::is_needed(service)) {
+        for service in state.services().filter(|service| is_judged(&state, service)) {
             let release = (service.id, service.spec_version);
             trials.entry(release).or_insert_with(|| {
                 AbortOnDropHandle::new(weft_proto::task::spawn(judge(Arc::clone(&core), release)))
@@ -44,8 +45,12 @@ pub(super) async fn run(core: Arc<Core>) {
 fn on_trial(state: &State, (id, spec_version): Release) -> Option<Arc<Service>> {
     state
         .service(id)
-        .filter(|service| service.spec_version == spec_version && Clearances::is_needed(service))
+        .filter(|service| service.spec_version == spec_version && is_judged(state, service))
         .cloned()
+}
+
+fn is_judged(state: &State, service: &Service) -> bool {
+    Clearances::is_needed(service) || route_moves::is_on_trial(state, service)
 }
 
 fn change_clearances(core: &Core, change: impl Fn(&mut Clearances)) {
@@ -57,10 +62,16 @@ fn change_clearances(core: &Core, change: impl Fn(&mut Clearances)) {
 }
 
 async fn judge(core: Arc<Core>, release: Release) {
-    let mut hearing = Hearing::default();
+    let (mut hearing, mut heir) = (Hearing::default(), heir::Hearing::default());
     while let Some(service) = on_trial(&core.store.view(), release) {
-        let clearance = hearing.look(&core, &service).await;
-        match hearing.trial.verdict(hearing::limit(&service)) {
+        let (clearance, verdict) = match Clearances::is_needed(&service) {
+            true => {
+                let clearance = hearing.look(&core, &service).await;
+                (clearance, hearing.trial.verdict(hearing::limit(&service)))
+            }
+            false => heir.look(&core, &service).await,
+        };
+        match verdict {
             Some(cause) => reject(&core, &service, &cause).await,
             None => change_clearances(&core, |all| drop(all.0.insert(release, clearance.clone()))),
         }

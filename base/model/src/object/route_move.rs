@@ -15,12 +15,27 @@ pub struct RouteMove {
     pub removes: bool,
     /// Since when the requests go to `to`.
     pub switched: Option<Time>,
+    /// Set if `to` has failed. The route stays with `from` until `to` has another spec, or is deployed again.
+    #[serde(default)]
+    pub rejected: Option<Rejection>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rejection {
+    pub spec_version: u64,
+    pub cause: String,
 }
 
 impl RouteMove {
     /// Returns the name of the service that gets the requests.
     pub fn serving(&self) -> &str {
         if self.switched.is_some() { &self.to } else { &self.from }
+    }
+
+    /// Returns why the present spec of the service that is to get the route does not get it.
+    pub fn rejection_of(&self, heir: &super::Service) -> Option<&str> {
+        let rejection = self.rejected.as_ref().filter(|_| self.to == heir.spec.name)?;
+        (rejection.spec_version == heir.spec_version).then_some(&rejection.cause)
     }
 
     pub fn concerns(&self, service: &str) -> bool {

@@ -30,12 +30,13 @@ pub(super) fn with_release(draft: &mut Draft, service: &Service, cause: &str) ->
     let mut others = failed.iter().flat_map(|it| it.changed(&before)).collect::<Vec<_>>();
     others.retain(|(other, _)| other.id != service.id);
     let mut notices = Vec::new();
-    let mut stayers = Vec::new();
+    let (mut stayers, mut can_return) = (Vec::new(), false);
     others.retain(|(other, earlier)| {
         let reason = release::stays(&before, other);
         let is_behind = !earlier.makes_same_tasks(&other.spec);
         stayers
             .extend(reason.filter(|_| is_behind).map(|why| format!("{} {why}", other.spec.name)));
+        can_return |= is_behind && reason.is_some_and(|why| why != release::Stays::HasRun);
         reason.is_none()
     });
     let own = (Arc::new(service.clone()), previous.clone());
@@ -50,10 +51,11 @@ pub(super) fn with_release(draft: &mut Draft, service: &Service, cause: &str) ->
         return false;
     }
     if let Some(stack) = stack::name(&service.spec.labels).filter(|_| !stayers.is_empty()) {
-        notices.push(format!(
-            "not rolled back: {}; to return the whole release: weft stack rollback {stack}",
-            stayers.join(", ")
-        ));
+        notices.push(format!("not rolled back: {}", stayers.join(", ")));
+        // No command undoes a job.
+        notices.extend(
+            can_return.then(|| format!("to return the whole release: weft stack rollback {stack}")),
+        );
     }
     let notices = String::from_iter(notices.iter().map(|notice| format!("; {notice}")));
     note(draft, service, format!("{ROLLING_BACK}: {cause}{notices}"));
@@ -65,6 +67,23 @@ pub(super) fn with_release(draft: &mut Draft, service: &Service, cause: &str) ->
         );
     }
     true
+}
+
+/// Takes back the release of a service that has no former spec: its routes stay where they were, and
+/// the others return.
+pub(super) fn with_heir(draft: &mut Draft, heir: &Service, cause: &str) {
+    let before = draft.state().clone();
+    route_moves::reject(draft, heir, cause);
+    let mut others =
+        Failed::of_new(&before, heir).map(|it| it.changed(&before)).unwrap_or_default();
+    others.retain(|(other, _)| release::stays(&before, other).is_none());
+    for (other, earlier) in &mut others {
+        adapt(&before, other, earlier);
+    }
+    if draft.decide_together(|draft| of_release(draft, &others)) {
+        let message = format!("{ROLLING_BACK}: its release has failed in {}", heir.spec.name);
+        others.iter().for_each(|(other, _)| note(draft, other, message.clone()));
+    }
 }
 
 /// Gives a service its previous spec, if that is of another release and still valid.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tonic::{Code, Status};
-use weft_manager_controller::hold;
+use weft_manager_controller::{hold, release};
 use weft_model::{
     Command, Service, State,
     object::{StackRelease, UpdateState},
@@ -31,6 +31,9 @@ fn progress(state: &State, stack: &str) -> Option<Progress> {
     let release = *state.current_releases(stack).first()?;
     let of_service = |service: &Service| {
         let released = release.services.iter().find(|it| it.name == service.spec.name)?;
+        if release::is_failed_newcomer(state, service) {
+            return Some(Progress::Failed);
+        }
         // The update of a rotation says nothing about the release, unless it continues that of the release.
         let is_rotation = service
             .previous

@@ -1,9 +1,18 @@
 //! Decides the removal of a stack's objects.
 
-use tonic::Status;
+use tonic::{Code, Status};
 use weft_manager_controller::volumes::notices;
-use weft_model::{Command, Desired, State, Task, secret::SecretKind, spec::ServiceSpec, stack};
-use weft_proto::v1::{StackAction, StackChange};
+use weft_model::{
+    Command, Desired, State, Task,
+    object::RouteMove,
+    secret::{BY_HAND_LABEL, SecretKind},
+    spec::ServiceSpec,
+    stack,
+};
+use weft_proto::{
+    convert::status::hinted,
+    v1::{StackAction, StackChange},
+};
 
 use super::{Draft, change};
 
@@ -18,7 +27,9 @@ impl Draft {
             if !selected(&object) {
                 continue;
             }
-            if let Some(notice) = policies(&self.state, &command) {
+            if let Some(notice) =
+                policies(&self.state, &command).or_else(|| only_copy(&self.state, &command))
+            {
                 object.set_action(StackAction::Unspecified);
                 object.note = "stays".to_owned();
                 object.notices = vec![notice];
@@ -35,6 +46,7 @@ impl Draft {
                 }
                 self.apply(command, object)?;
             } else {
+                check_heirs(&self.state, &object)?;
                 object.set_action(StackAction::InUse);
                 object.note = match users.len() - 1 {
                     0 => format!("in use by {}", users[0]),
@@ -83,6 +95,31 @@ fn policies(state: &State, removal: &Command) -> Option<String> {
     ))
 }
 
+/// Returns the notice for a secret that stays, because no file has its content.
+fn only_copy(state: &State, removal: &Command) -> Option<String> {
+    let Command::RemoveSecret { id } = removal else { return None };
+    let spec = &state.secret(*id)?.spec;
+    spec.labels.contains_key(BY_HAND_LABEL).then(|| {
+        let name = &spec.name;
+        format!("secret {name} stays, with its content from weft secret update; to end it: weft secret rm {name}")
+    })
+}
+
+/// Fails for a service that would wait in vain to hand its routes over.
+fn check_heirs(state: &State, object: &StackChange) -> Result<(), Status> {
+    let moves =
+        state.route_moves().filter(|(_, it)| object.kind == "service" && it.from == object.name);
+    for (route, moving) in moves {
+        let RouteMove { from, to, .. } = &**moving;
+        if let Some(cause) = state.service_named(to).and_then(|heir| moving.rejection_of(heir)) {
+            let text = format!("route {route} stays with {from}, because {to} has failed: {cause}");
+            let hint = format!("deploy a release that works, or: weft service rm {to}");
+            return Err(hinted(Code::FailedPrecondition, text, Some(&hint)));
+        }
+    }
+    Ok(())
+}
+
 /// Returns what uses the object of a removal. A service that hands its routes to one that stays is in use.
 fn users(
     state: &State,
@@ -129,6 +166,7 @@ pub(super) fn stopping_tasks(state: &State, stack: &str) -> u32 {
         state.route_moves().any(|(_, moving)| {
             let heir = state.service_named(&moving.to);
             moving.from == task.service_name
+                && heir.is_some_and(|heir| moving.rejection_of(heir).is_none())
                 && heir.is_some_and(|heir| state.tasks_of(heir.id).any(|it| it.is_ready()))
         })
     };

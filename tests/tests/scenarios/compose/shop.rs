@@ -80,7 +80,8 @@ fn project_takes_four_releases_under_load() {
     check(&answers, "two 200", "one 200");
 
     let (failing, answers) = release("failing");
-    failing.refused(1, &["shop_app: rolled back", "gets 500", "shop_migrate is a job that has run"]);
+    failing
+        .refused(1, &["shop_app: rolled back", "gets 500", "shop_migrate is a job that has run"]);
     check(&answers, "failing 500", "one 200");
 
     laptop.sh("curl -fsS https://shop.example.com/uploads/two").ok();

@@ -65,11 +65,15 @@ fn the_others_return_with_a_failed_service_unless_they_write_data() {
     comes_to(&lab, "db", "1 key2");
     weft("top").prints(&["All nodes and services are healthy"]);
 
+    shell(&lab, 1, "printf new | weft secret update s_own -").ok();
     let releases = || weft("stack history -q s").ok().lines().count();
     let before = releases();
     weft("service update -d --env-add A=1 s_worker").ok();
     assert_eq!(releases(), before + 1, "a change by hand is a release");
-    weft("stack rm s").ok();
+    weft("service update -d --env-add A=1 s_web").ok();
+    weft("stack rollback s").refused(1, &["ambiguous"]);
+    weft("stack rm s").warns(&["secret s_own stays"]);
+    deploy(&lab, &file(1, "true")).refused(1, &["would overwrite secret s_own"]);
     assert!(releases() > before, "the history outlasts the stack");
 }
 
@@ -79,7 +83,8 @@ fn a_route_stays_until_a_renamed_service_is_ready() {
     let file = |name: &str, script| {
         let mut web = service(&lab, 1, script);
         web["x-weft-routes"] = json!([{ "name": "shop.test", "port": 80, "tls": false }]);
-        json!({ "services": { name: web } })
+        web["x-weft-max-error-ratio"] = json!(0.05);
+        json!({ "services": { name: web, "worker": service(&lab, name.len() as u32, "true") } })
     };
     let visit =
         || lab.host(1).sh("busybox wget -qO- --header 'Host: shop.test' http://10.99.0.1/passwd");
@@ -102,6 +107,14 @@ fn a_route_stays_until_a_renamed_service_is_ready() {
     visit().ok();
     let names = lab.host(1).cli("service ls --format {{.Name}}").ok();
     assert!(names.contains("s_site") && !names.contains("s_web"), "{names}");
+    comes_to(&lab, "worker", "4");
+
+    let errors = "exec nc -ll -p 80 -e printf 'HTTP/1.0 500 X\\r\\n\\r\\n'";
+    deploy(&lab, &file("broken", errors)).refused(1, &["stays with s_site", "gets 500"]);
+    eventually("the site is back", TIMEOUT, || visit().text());
+    comes_to(&lab, "worker", "4");
+    let history = lab.host(1).cli("stack history --format {{.State}} s").ok();
+    assert!(history.lines().skip(2).all(|state| state == "failed"), "{history}");
 }
 
 #[test]
