@@ -7,6 +7,7 @@ mod access;
 mod images;
 mod in_use;
 mod routes;
+mod rules;
 mod secrets;
 mod writers;
 
@@ -52,8 +53,15 @@ struct Change<'a> {
 type Guard = fn(&Change<'_>) -> Result<(), Box<Refusal>>;
 
 /// Those that no permission lifts come first, so that nobody is asked in vain.
-const GUARDS: [Guard; 6] =
-    [in_use::check, writers::check, routes::check, images::check, secrets::check, access::check];
+const GUARDS: [Guard; 7] = [
+    in_use::check,
+    writers::check,
+    routes::check,
+    rules::check,
+    images::check,
+    secrets::check,
+    access::check,
+];
 
 pub fn check(before: &State, after: &State, consent: &Consent) -> Result<(), Box<Refusal>> {
     GUARDS.iter().try_for_each(|guard| guard(&Change { before, after, consent }))

@@ -22,10 +22,13 @@ const ROLLING_BACK: &str = "rollback in progress";
 
 /// Takes the failure action of every update in which too many slots have failed.
 pub(crate) fn run(draft: &mut Draft) {
+    // First, or the job would return with its release, and have no status that says why.
+    for job in draft.services() {
+        take_back_job(draft, &job);
+    }
     for id in draft.services().iter().map(|service| service.id) {
         // The failure of a fellow may have changed the service in this loop.
         let Some(service) = draft.state().service(id).cloned() else { continue };
-        take_back_job(draft, &service);
         judge_heir(draft, &service);
         let Some(update) = service.update_in_progress().filter(|_| !service.stopped) else {
             continue;

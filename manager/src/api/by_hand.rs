@@ -12,8 +12,8 @@ use weft_proto::{
 use super::plan::with_names;
 
 const VARIABLES: &str = "container.env";
-/// The pin follows the image.
-const PIN: &str = "container.image_pin";
+/// These follow the image.
+const OF_IMAGE: [&str; 2] = ["container.image_pin", "placement.platforms"];
 
 /// Returns `next`, which replaces `present`, with its record.
 pub(super) fn recorded(state: &State, present: &ServiceSpec, next: ServiceSpec) -> ServiceSpec {
@@ -25,7 +25,8 @@ pub(super) fn recorded(state: &State, present: &ServiceSpec, next: ServiceSpec) 
     for path in wanted.keys() {
         deployed.entry(path.clone()).or_default();
     }
-    deployed.retain(|path, old| !path.starts_with(PIN) && old[..] != *values(&wanted, path));
+    let is_of_image = |path: &str| OF_IMAGE.iter().any(|start| path.starts_with(start));
+    deployed.retain(|path, old| !is_of_image(path) && old[..] != *values(&wanted, path));
     ServiceSpec { deployed, ..next }
 }
 

@@ -68,9 +68,10 @@ fn the_others_return_with_a_failed_service_unless_they_write_data() {
     shell(&lab, 1, "printf new | weft secret update s_own -").ok();
     let releases = || weft("stack history -q s").ok().lines().count();
     let before = releases();
-    weft("service update -d --env-add A=1 s_worker").ok();
+    weft("service update -d --accept web s_db").refused(1, &["that service is named s_web"]);
+    weft("service update -q --env-add A=1 s_worker").ok();
     assert_eq!(releases(), before + 1, "a change by hand is a release");
-    weft("service update -d --env-add A=1 s_web").ok();
+    weft("service update -q --env-add A=1 s_web").ok();
     weft("stack rollback s").refused(1, &["ambiguous"]);
     weft("stack rm s").warns(&["secret s_own stays"]);
     deploy(&lab, &file(1, "true")).refused(1, &["would overwrite secret s_own"]);
