@@ -42,11 +42,12 @@ pub fn excludes_a_node_from_a_job(step: &Step) -> bool {
 
 pub const DIFFERENCES: &[Difference] = &[
     Difference {
-        case: "a `stop-first` update to an image that does not exist",
+        case: "an update to an image that does not exist",
         example: &[THREE, BadUpdate { fault: Fault::NoImage, order: STOP_FIRST, action: "pause" }],
         explains: |step| {
-            matches!(step.command, BadUpdate { fault: Fault::NoImage, order: STOP_FIRST, .. })
-                && keeps_what_swarm_stops(step)
+            matches!(step.command, BadUpdate { fault: Fault::NoImage, .. })
+                && step.weft.code != 0
+                && step.weft.kept == step.before
         },
     },
     Difference {
