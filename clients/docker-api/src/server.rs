@@ -59,8 +59,8 @@ pub async fn serve(listener: UnixListener, api: PathBuf, access: Access) {
             clients.push(Arc::clone(&client));
             client
         });
-        let (execs, deployed) = (Arc::clone(&execs), Default::default());
-        let connection = Connection { client, access, execs, permit, deployed };
+        let execs = Arc::clone(&execs);
+        let connection = Connection { client, access, execs, permit, deployed: Default::default() };
         connections.spawn(serve_connection(socket, Arc::new(connection)));
     }
 }

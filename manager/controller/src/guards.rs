@@ -17,7 +17,7 @@ use weft_model::{Rejected, State};
 
 pub use crate::origin::Origin;
 
-/// What the caller of a change has asked for explicitly.
+/// The permissions that the caller of a change has given, and the origin of its specs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Consent {
     pub permissions: BTreeSet<Permission>,
@@ -52,7 +52,7 @@ struct Change<'a> {
 
 type Guard = fn(&Change<'_>) -> Result<(), Box<Refusal>>;
 
-/// Those that no permission lifts come first, so that nobody is asked in vain.
+/// Guards that no permission lifts come first, so that a terminal does not ask for consent in vain.
 const GUARDS: [Guard; 7] = [
     in_use::check,
     writers::check,
@@ -68,7 +68,7 @@ pub fn check(before: &State, after: &State, consent: &Consent) -> Result<(), Box
 }
 
 impl Consent {
-    /// That of the controllers, which only return to earlier specs.
+    /// The consent of the controllers, which only return to earlier specs.
     pub const AUTOMATIC: Self = Self { permissions: BTreeSet::new(), origin: Origin::History };
 
     pub fn allows(&self, permission: Permission) -> bool {

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// The caller has written them, together with those of the services with these names.
+    /// The caller has written the specs, together with those of the services with these names.
     Written(BTreeSet<String>),
-    /// They are earlier ones, which the caller has not looked at.
+    /// The specs are restored by a rollback, so the caller has not reviewed them.
     History,
 }
 

@@ -8,7 +8,7 @@ use weft_model::{
 
 use crate::{guards::Origin, hosts::project, route_moves, volumes::writers};
 
-/// What a rollback does with the restrictions that the earlier spec lacks.
+/// Whether a rollback keeps the present restrictions that the earlier spec lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Restrictions {
     Keep,

@@ -16,14 +16,14 @@ use crate::clearance::POLL;
 /// Time for the edges to follow a switch, before the former service loses its tasks.
 const FOLLOW: Duration = Duration::from_secs(2);
 
-/// What a change does with a service that has a route which another one is to get.
+/// The effect of a change on the service that holds a route now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// The change may not take its routes.
+    /// The change may not take the service's routes.
     Untouched,
-    /// The change gives it a spec without the route.
+    /// The change gives the service a spec without the route.
     Updated,
-    /// It only loses the route.
+    /// The service loses the route, and keeps the rest of its spec.
     Kept,
     Removed,
 }

@@ -59,7 +59,8 @@ impl State {
     }
 
     fn record_change(&mut self, before: &Self, stack: &str) {
-        let (old, new) = (before.settled_specs(stack), self.settled_specs(stack));
+        let old = before.settled_specs(stack);
+        let new = self.settled_specs(stack);
         let pairs = || old.iter().zip(&new);
         let has_same_services =
             old.len() == new.len() && pairs().all(|(old, new)| old.name == new.name);

@@ -96,7 +96,8 @@ pub async fn create(call: &Call) -> Reply {
     let name = format!("service-{}", Trunc::Yes.id(&request_id));
     let mut spec = v1::ServiceSpec { name, ..Default::default() };
     let (_, mut warnings) = apply(call, &mut spec).await?;
-    let (deployed_with, spec) = (deployed_with(call, &spec).await, Some(spec));
+    let deployed_with = deployed_with(call, &spec).await;
+    let spec = Some(spec);
     let answer =
         rpc!(call, services.create(CreateServiceRequest { spec, deployed_with, request_id }))
             .await?;

@@ -22,8 +22,11 @@ async fn declared(client: &Client, spec: &v1::ContainerSpec) -> Vec<String> {
     if spec.image.starts_with(ROOTFS) {
         return Vec::new();
     }
-    let (image, pin) = (spec.image.clone(), spec.image_pin.clone());
-    let request = v1::ImageVolumesRequest { image, pin, credentials: None };
+    let request = v1::ImageVolumesRequest {
+        image: spec.image.clone(),
+        pin: spec.image_pin.clone(),
+        credentials: None,
+    };
     let answer = timeout(PATIENCE, client.service_images().list_volumes(request)).await;
     answer.ok().and_then(Result::ok).map(|it| it.into_inner().paths).unwrap_or_default()
 }

@@ -96,6 +96,7 @@ fn a_route_stays_until_a_renamed_service_is_ready() {
         scope.spawn(|| {
             while !is_done.load(Ordering::Relaxed) {
                 visit().ok();
+                // Paces the visitor; it waits for nothing.
                 thread::sleep(Duration::from_millis(100));
             }
         });
