@@ -359,6 +359,13 @@ pub enum Command {
         route: String,
         moving: crate::object::RouteMove,
     },
+    /// Like [`Self::RemoveService`], but its routes become [vacant](crate::object::VacantRoute).
+    RemoveServiceKeepRoutes {
+        id: ServiceId,
+    },
+    RemoveVacantRoute {
+        name: String,
+    },
     /// Begins a run of a job.
     RunJob {
         id: ServiceId,
@@ -756,6 +763,8 @@ impl Command {
                 | Self::UpdateService { .. }
                 | Self::RemoveService { .. }
                 | Self::MoveRoute { .. }
+                | Self::RemoveServiceKeepRoutes { .. }
+                | Self::RemoveVacantRoute { .. }
                 | Self::UpdateSecret { .. }
                 | Self::RemoveSecret { .. }
                 | Self::RemoveNetwork { .. }

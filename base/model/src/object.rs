@@ -15,6 +15,7 @@ mod route_move;
 mod runs;
 mod service;
 mod stack_release;
+mod vacant_route;
 mod volume;
 mod volume_move;
 
@@ -35,6 +36,7 @@ pub use route_move::{Rejection, RouteMove};
 pub use runs::{JobResult, JobRun, JobRuns, SkipReason};
 pub use service::{Cause, Drain, Service, Slot, Task, TaskStatus, UpdateState, UpdateStatus};
 pub use stack_release::StackRelease;
+pub use vacant_route::VacantRoute;
 pub use volume::{CopyStatus, NodeVolumes, VolumeBinding, VolumeMark, VolumeStage};
 pub use volume_move::{MoveProgress, MoveSpec, MoveStage, VolumeMove, check_room};
 
@@ -73,4 +75,7 @@ pub struct PendingReason {
     pub hint: String,
     /// Time from which the reason has applied.
     pub since: Time,
+    /// Whether a task waits for a service that it depends on.
+    #[serde(default, skip_serializing_if = "crate::schema::is_default")]
+    pub awaits_service: bool,
 }

@@ -19,7 +19,8 @@ impl State {
     ) -> Vec<String> {
         let mut notices = Vec::new();
         earlier.routes.retain(|route| {
-            let owner = self.route(&route.to_string()).ok().map(|(service, _)| &service.spec.name);
+            let target = self.route(&route.to_string()).ok().and_then(|(target, _)| target.service);
+            let owner = target.map(|service| &service.spec.name);
             let owner = owner.filter(|name| **name != earlier.name && stays(name));
             notices.extend(owner.map(|name| format!("route {route} stays with {name}")));
             owner.is_none()

@@ -183,11 +183,13 @@ impl Secret {
 
     /// Returns whether a route of the service uses this secret.
     pub fn is_used_by_routes(&self, service: &ServiceSpec) -> bool {
+        service.routes.iter().any(|route| self.is_used_by_route(route))
+    }
+
+    pub fn is_used_by_route(&self, route: &crate::spec::Route) -> bool {
         self.spec.kind == SecretKind::Secret
-            && service.routes.iter().any(|route| {
-                route.uses_secret(&self.spec.name)
-                    || route.basic_auth.eq_ignore_ascii_case(&self.spec.name)
-            })
+            && (route.uses_secret(&self.spec.name)
+                || route.basic_auth.eq_ignore_ascii_case(&self.spec.name))
     }
 
     pub fn is_used_by(&self, service: &ServiceSpec) -> bool {

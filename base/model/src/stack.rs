@@ -10,8 +10,6 @@ pub const NAMESPACE: &str = "com.docker.stack.namespace";
 pub const IMAGE: &str = "com.docker.stack.image";
 /// Services that start before this one: `NAME[:CONDITION],...`, with the conditions of Compose.
 pub const DEPENDS_ON: &str = "weft.depends-on";
-/// Beginning of the reason of a task that waits for a service that it depends on.
-pub const AWAITS: &str = "waiting for service";
 /// Marks a volume that has no name in its Compose file.
 pub const UNNAMED: &str = "weft.compose.unnamed";
 /// Label of a volume with the directory of a project that it stands for.

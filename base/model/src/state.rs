@@ -53,6 +53,7 @@ mod stack_release;
 mod task;
 mod team;
 mod tunnel;
+mod vacant_route;
 mod view;
 mod volume;
 mod volume_move;
@@ -67,6 +68,7 @@ pub use concerned::Concerned;
 pub use difference::{Pair, differences};
 pub use local::SubnetConstraints;
 pub use replay::{FirstLevel, Rule};
+pub use route::RouteTarget;
 
 use self::indexed::{Indexed, Referent};
 use crate::team::{AlertReceiver, Grant, Note, Transient, User};
@@ -78,8 +80,8 @@ use crate::{
     object::Meta,
     object::{
         Attachment, ClientCertificate, Cluster, Container, ExternalAttachment, HostBinding,
-        Network, Node, Release, RemovedNode, RouteMove, Service, StackRelease, Task, VolumeBinding,
-        VolumeMove,
+        Network, Node, Release, RemovedNode, RouteMove, Service, StackRelease, Task, VacantRoute,
+        VolumeBinding, VolumeMove,
     },
     point_to_point::PointToPointLink,
     rejected::Rejected,
@@ -147,6 +149,9 @@ pub struct State {
     /// By the name of the route.
     #[serde(default, skip_serializing_if = "is_default")]
     route_moves: Map<String, RouteMove>,
+    /// By the name of the route.
+    #[serde(default, skip_serializing_if = "is_default")]
+    vacant_routes: Map<String, VacantRoute>,
     #[serde(default, rename = "foreigners")]
     externals: Map<AttachmentId, ExternalAttachment>,
     #[serde(default)]
@@ -306,6 +311,8 @@ impl State {
             }
             Command::ForgetReleases { stack } => Ok(self.forget_releases(stack)),
             Command::MoveRoute { route, moving } => Ok(self.move_route(route, moving)),
+            Command::RemoveServiceKeepRoutes { id } => self.remove_service_keep_routes(*id),
+            Command::RemoveVacantRoute { name } => self.remove_vacant_route(name),
             Command::RunJob { id, due } => self.run_job(*id, *due),
             Command::SkipJob { id, due, reason } => self.skip_job(*id, *due, *reason),
             Command::EndJob { id, spec_version, result } => {

@@ -123,6 +123,9 @@ impl Grant {
 pub struct Note {
     pub actor: String,
     pub deeds: Vec<Deed>,
+    /// Shared by the calls that make one release together; empty for a call that stands alone.
+    #[serde(default, skip_serializing_if = "crate::schema::is_default")]
+    pub batch: String,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

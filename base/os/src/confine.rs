@@ -46,13 +46,7 @@ impl Rights {
     /// capabilities do not reach the host. Returns a warning in that case.
     pub fn confine_on_host(&self, run_dir: &Path) -> io::Result<Option<String>> {
         let map = fs::read_to_string("/proc/self/uid_map").unwrap_or_default();
-        // Only the first namespace has all IDs.
-        let is_host_root =
-            map.split_whitespace().nth(2).is_none_or(|it| it.parse() == Ok(u32::MAX));
-        match self.confine(run_dir).map_err(|error| format!("failed to give up root: {error}")) {
-            Err(text) if is_host_root => Err(io::Error::other(text)),
-            confined => Ok(confined.err()),
-        }
+        judge(self.confine(run_dir), &map)
     }
 
     /// Gives up everything else. Threads that exist already keep no capabilities.
@@ -100,5 +94,30 @@ impl Rights {
         fs::create_dir_all("dev/net")?;
         mknod("dev/net/tun", SFlag::S_IFCHR, Mode::S_IRUSR | Mode::S_IWUSR, device)?;
         ["dev", "dev/net", "dev/net/tun"].iter().try_for_each(|it| chown(it, Some(self.user), None))
+    }
+}
+
+/// Turns a failure into a warning, unless the process is root of the host.
+fn judge(confined: io::Result<()>, uid_map: &str) -> io::Result<Option<String>> {
+    // Only the first namespace has all IDs.
+    let is_host_root =
+        uid_map.split_whitespace().nth(2).is_none_or(|it| it.parse() == Ok(u32::MAX));
+    match confined.map_err(|error| format!("failed to give up root: {error}")) {
+        Err(text) if is_host_root => Err(io::Error::other(text)),
+        confined => Ok(confined.err()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_root_of_a_user_namespace_goes_on_unconfined() {
+        let failure = || Err(io::Error::other("denied"));
+        assert!(judge(failure(), "0 0 4294967295\n").is_err());
+        assert!(judge(failure(), "").is_err());
+        assert!(judge(failure(), "0 1000 1\n").unwrap().unwrap().contains("denied"));
+        assert_eq!(judge(Ok(()), "0 0 4294967295\n").unwrap(), None);
     }
 }

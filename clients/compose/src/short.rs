@@ -225,9 +225,14 @@ fn short_mount(node: &Node, checker: &mut Checker<'_>) -> Result<Node> {
             }
             "" | "rw" => {}
             "cached" | "delegated" | "consistent" | "z" if checker.is_compose => {}
-            _ => {
+            "cached" | "delegated" | "consistent" | "z" => {
                 checker.budget.charge_for(node, size_of::<Diagnostic>() + node.path.len())?;
                 checker.warnings.push(node.ignored(format!("the option `{option}`")));
+            }
+            // It may be a misspelt `ro`.
+            _ => {
+                let error = node.diagnostic(format!("the option `{option}` is unknown"));
+                return Err(error.hint("the options are ro, rw, nocopy and those of propagation"));
             }
         }
     }

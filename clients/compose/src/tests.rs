@@ -188,6 +188,7 @@ fn errors_name_the_file_and_line() {
         (web("x-wfet-schedule: a"), "unknown key; did you mean `x-weft-schedule`?"),
         (web("x-weft: {schedule: a}"), "Weft has no such key"),
         (web("x-weft-routes: [{host: a}]"), "the keys here are name,"),
+        (web("volumes: [/etc:/host:readonly]"), "the option `readonly` is unknown"),
         (web("replicas: 2"), "move it under `deploy`"),
         (web("user: a\nuser: b"), "1.yml:4: the key `user` is already in line 3"),
         (web("user: a: b"), "1.yml:3: invalid YAML"),

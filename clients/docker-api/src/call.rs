@@ -143,4 +143,5 @@ pub struct Connection {
     /// The names of the services that the client has sent, by their stacks. `docker stack deploy` sends
     /// those of one file on one connection.
     pub(crate) deployed: Mutex<std::collections::BTreeMap<String, Vec<String>>>,
+    pub(crate) batch: Mutex<Option<crate::batch::Batch>>,
 }

@@ -23,6 +23,7 @@ macro_rules! change {
 }
 
 mod api;
+mod batch;
 mod body;
 mod call;
 mod error;

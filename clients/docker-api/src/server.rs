@@ -60,7 +60,14 @@ pub async fn serve(listener: UnixListener, api: PathBuf, access: Access) {
             client
         });
         let execs = Arc::clone(&execs);
-        let connection = Connection { client, access, execs, permit, deployed: Default::default() };
+        let connection = Connection {
+            client,
+            access,
+            execs,
+            permit,
+            deployed: Default::default(),
+            batch: Default::default(),
+        };
         connections.spawn(serve_connection(socket, Arc::new(connection)));
     }
 }

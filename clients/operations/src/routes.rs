@@ -55,5 +55,6 @@ pub fn target_text(route: &v1::Route) -> String {
         (true, false) => " (password)",
         (false, false) => " (allow, password)",
     };
-    format!("{}:{}{guard}", route.service, spec.port)
+    let removed = if route.vacant { " (removed)" } else { "" };
+    format!("{}:{}{guard}{removed}", route.service, spec.port)
 }

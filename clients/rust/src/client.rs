@@ -277,6 +277,13 @@ impl Client {
         Self { target, ..self.clone() }
     }
 
+    /// Returns a client whose consecutive changes of a stack make one release.
+    #[must_use]
+    pub fn in_new_batch(&self) -> Self {
+        let target = TargetNode { batch: crate::request_id().parse().ok(), ..self.target.clone() };
+        Self { target, ..self.clone() }
+    }
+
     /// Lets [`Self::retry`] repeat a call that lacks such a word, if `ask` agrees to its refusal.
     #[must_use]
     pub fn asking(self, ask: fn(&Status) -> bool) -> Self {

@@ -8,7 +8,10 @@ use std::{
 use tonic::{
     Code, GrpcMethod, Request, Status, metadata::AsciiMetadataValue, service::Interceptor,
 };
-use weft_proto::convert::{access::ALLOW, status::hinted};
+use weft_proto::convert::{
+    access::{ALLOW, BATCH},
+    status::hinted,
+};
 
 /// The services whose objects belong to one node.
 const OF_ONE_NODE: [&str; 11] = [
@@ -43,6 +46,7 @@ pub struct TargetNode {
     pub(crate) node: Option<AsciiMetadataValue>,
     pub(crate) cluster: Option<AsciiMetadataValue>,
     pub(crate) home: Home,
+    pub(crate) batch: Option<AsciiMetadataValue>,
     /// The words of what the calls ask for explicitly. Clones share them, so that an answer at the
     /// terminal reaches the repeated call.
     pub(crate) allowed: Arc<Mutex<BTreeSet<&'static str>>>,
@@ -65,6 +69,9 @@ impl Interceptor for TargetNode {
         }
         if let Some(cluster) = &self.cluster {
             request.metadata_mut().insert("weft-cluster", cluster.clone());
+        }
+        if let Some(batch) = &self.batch {
+            request.metadata_mut().insert(BATCH, batch.clone());
         }
         for word in self.allowed.lock().expect("lock is not poisoned").iter() {
             request.metadata_mut().append(ALLOW, AsciiMetadataValue::from_static(word));

@@ -75,7 +75,7 @@ fn explain(draft: &mut Draft, task: &Task, refused: &Rejected) {
     let reason = refused.to_string();
     if task.stuck.as_ref().is_none_or(|stuck| stuck.reason != reason) {
         let hint = refused.hint().unwrap_or_default();
-        let stuck = Some(PendingReason { reason, hint, since: draft.now() });
+        let stuck = Some(PendingReason { reason, hint, since: draft.now(), awaits_service: false });
         draft.decide(Command::Explain { task: task.id, stuck });
     }
 }

@@ -6,6 +6,7 @@
 mod access;
 mod images;
 mod in_use;
+mod logs;
 mod routes;
 mod rules;
 mod secrets;
@@ -53,11 +54,12 @@ struct Change<'a> {
 type Guard = fn(&Change<'_>) -> Result<(), Box<Refusal>>;
 
 /// Guards that no permission lifts come first, so that a terminal does not ask for consent in vain.
-const GUARDS: [Guard; 7] = [
+const GUARDS: [Guard; 8] = [
     in_use::check,
     writers::check,
     routes::check,
     rules::check,
+    logs::check,
     images::check,
     secrets::check,
     access::check,

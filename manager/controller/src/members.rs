@@ -182,6 +182,7 @@ pub(crate) fn explain(draft: &mut Draft) {
         let known = task.stuck.as_ref().map(|stuck| Obstacle::new(&stuck.reason, &stuck.hint));
         if known.as_ref() != obstacle {
             let stuck = obstacle.cloned().map(|Obstacle { reason, hint }| PendingReason {
+                awaits_service: false,
                 reason,
                 hint,
                 since,

@@ -31,6 +31,10 @@ pub(crate) fn after(
     slot: &[Arc<Task>],
     now: Time,
 ) -> Option<Start> {
+    // As in Compose. A program that stops a database to copy its files relies on that.
+    if service.spec.in_project && last.status.is_stopped_on_node() {
+        return None;
+    }
     match (last.cause().unwrap_or(Cause::NodeLost), service.spec.restart.condition) {
         (Cause::Stopped, _) => Some(Start::first(now)),
         (Cause::NodeLost, RestartCondition::None) if last.ran_since.is_some() => None,

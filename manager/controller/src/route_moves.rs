@@ -104,12 +104,21 @@ pub(crate) fn reject(draft: &mut Draft, heir: &Service, cause: &str) {
     }
 }
 
-/// Returns the update that takes some routes from a service, and leaves its way back as it is.
-pub fn without(service: &Service, is_lost: &dyn Fn(&Route) -> bool) -> Command {
+fn without(service: &Service, is_lost: &dyn Fn(&Route) -> bool) -> Command {
     let mut spec = ServiceSpec::clone(&service.spec);
     spec.routes.retain(|route| !is_lost(route));
-    let (id, vips, kind) = (service.id, service.vips.clone(), UpdateKind::Supersede);
-    Command::UpdateService { id, expect: None, spec: Arc::new(spec), vips, kind }
+    supersede(service, spec)
+}
+
+/// Returns the update that gives a service this spec, and leaves its way back as it is.
+pub fn supersede(service: &Service, spec: ServiceSpec) -> Command {
+    Command::UpdateService {
+        id: service.id,
+        expect: None,
+        spec: Arc::new(spec),
+        vips: service.vips.clone(),
+        kind: UpdateKind::Supersede,
+    }
 }
 
 /// Switches the routes whose new services are ready, and then relieves the former ones.

@@ -62,6 +62,7 @@ pub(crate) fn run(draft: &mut Draft) {
                 && member_path::last_path(state, &service, task.slot).is_none();
         let same = (task.service, task.spec_version);
         let known = unplaceable.get(&same).filter(|_| is_like_others).cloned();
+        let awaits_service = dependency.is_some();
         let placed = match dependency.or(known) {
             Some(obstacle) => Err(obstacle),
             None => place(state, &load, &service, &task, home),
@@ -82,7 +83,7 @@ pub(crate) fn run(draft: &mut Draft) {
                 load.add(draft.state(), &service, node);
             }
             Err(obstacle) => {
-                set_pending(draft, &task, &obstacle);
+                set_pending(draft, &task, &obstacle, awaits_service);
                 if is_like_others {
                     unplaceable.insert(same, obstacle);
                 }
@@ -97,7 +98,7 @@ fn await_writer(draft: &mut Draft, task: &Task, writer: &Task, volume: &str) {
         writer.is_live() && state.service(writer.service).is_some_and(|it| it.is_paused());
     let hint = is_stuck.then(|| format!("weft service ps {}", writer.service_name));
     let reason = format!("waiting for {} to release volume {volume}", writer.name());
-    set_pending(draft, task, &(reason, hint.unwrap_or_default()));
+    set_pending(draft, task, &(reason, hint.unwrap_or_default()), false);
     // Services that exchange their volumes would each wait for the other's successor.
     let own = state.tasks_of(task.service).filter(|old| old.slot == task.slot && old.is_live());
     for old in
@@ -263,10 +264,14 @@ fn choose(
     best.map(|(_, node)| Arc::clone(node)).ok_or(reasons)
 }
 
-fn set_pending(draft: &mut Draft, task: &Task, (reason, hint): &Obstacle) {
+fn set_pending(draft: &mut Draft, task: &Task, (reason, hint): &Obstacle, awaits_service: bool) {
     if task.stuck.as_ref().is_none_or(|stuck| stuck.reason != *reason) {
-        let (reason, hint) = (reason.clone(), hint.clone());
-        let stuck = Some(PendingReason { reason, hint, since: draft.now() });
+        let stuck = Some(PendingReason {
+            reason: reason.clone(),
+            hint: hint.clone(),
+            since: draft.now(),
+            awaits_service: awaits_service && draft.state().has_latest_level(),
+        });
         draft.decide(Command::Explain { task: task.id, stuck });
     }
 }

@@ -15,7 +15,7 @@ use crate::{hold, release, sidecar};
 /// Returns the reason and a hint if the tasks with the spec of `task` have to wait.
 pub(crate) fn obstacle(state: &State, service: &Service, task: &Task) -> Option<(String, String)> {
     let waiting = |name: &str, goal| {
-        Some((format!("{} {name} to {goal}", stack::AWAITS), format!("weft service ps {name}")))
+        Some((format!("waiting for service {name} to {goal}"), format!("weft service ps {name}")))
     };
     if let Some(step) =
         hold::awaited(state, service).filter(|_| task.spec_version == service.spec_version)

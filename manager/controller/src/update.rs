@@ -86,6 +86,7 @@ fn take_back_job(draft: &mut Draft, job: &Service) {
             completed: Some(draft.now()),
             message: format!("rollback completed: {} failed: {}", failed.name(), reason(failed)),
             pause_after: 0,
+            not_rolled_back: String::new(),
         };
         set_status(draft, job, status);
     }

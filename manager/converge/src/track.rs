@@ -406,7 +406,11 @@ impl Tracker {
             // The tasks of the bad release get requests until they have stopped.
             ("rollback_completed", Goal::Converge) if self.has_former_tasks() => true,
             ("paused" | "rollback_paused", _) | ("rollback_completed", Goal::Converge) => {
-                return failed(&update_text(&status), self.ps());
+                let text = match status.not_rolled_back.as_str() {
+                    "" => update_text(&status),
+                    others => format!("{}; not rolled back: {others}", update_text(&status)),
+                };
+                return failed(&text, self.ps());
             }
             ("updating" | "rollback_started", _) => true,
             _ => false,

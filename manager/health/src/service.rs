@@ -157,8 +157,7 @@ impl Case<'_> {
     fn unplaced(&self) -> Option<Problem> {
         let stuck = self.stuck().filter(|stuck| !stuck.hint.is_empty())?;
         // The service that it waits for has a problem of its own if it fails.
-        let is_in_order = stuck.reason.starts_with(weft_model::stack::AWAITS);
-        let patience = if is_in_order { Problem::PLANNED } else { Problem::PATIENCE };
+        let patience = if stuck.awaits_service { Problem::PLANNED } else { Problem::PATIENCE };
         Some(Problem {
             patience,
             ..self.task_problem("placement", &stuck.reason, stuck.hint.clone())
@@ -315,10 +314,7 @@ impl Case<'_> {
         // Only an automatic rollback has a cause in its message.
         let severity =
             if status.message.contains(':') { Severity::Warning } else { Severity::Note };
-        // The problem of the stack names what stays, and only for as long as it does.
-        let text = update_text(status);
-        let text = text.split("; not rolled back:").next().unwrap_or_default();
-        let mut problem = self.problem("release", severity, text, self.ps());
+        let mut problem = self.problem("release", severity, &update_text(status), self.ps());
         problem.subject.kind = "rollback";
         Some(Problem { extent: self.service.spec_version, patience: Duration::ZERO, ..problem })
     }

@@ -78,9 +78,6 @@ pub async fn update(
     if request.autolock == Some(true) {
         autolock::await_managers(manager, &state).await;
     }
-    manager.warn(weft_proto::convert::route::widened(
-        request.trusted_proxies.iter().chain(&request.proxy_protocol),
-    ));
     if request.trusted_proxies.iter().any(|text| !text.is_empty()) {
         let text = "a trusted proxy must write X-Forwarded-For itself; if it passes TCP, \
                     visitors can claim any address: use --proxy-protocol instead";

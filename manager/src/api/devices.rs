@@ -79,10 +79,20 @@ impl DeviceService for Api {
         request: Request<v1::RemoveDeviceRequest>,
     ) -> Answer<v1::RemoveDeviceResponse> {
         let (manager, request) = (self.manager()?, request.into_inner());
+        let key_of =
+            |it: &weft_model::object::ExternalAttachment| Some(it.device.as_ref()?.public_key);
+        let mut key = None;
         let decided = manager.decide(named(&request)?, |state, _| {
-            Ok(Command::RemoveDevice { id: resolve::device(state, &request.device)?.id })
+            let device = resolve::device(state, &request.device)?;
+            key = key_of(&device);
+            Ok(Command::RemoveDevice { id: device.id })
         });
-        Ok(Response::new(v1::RemoveDeviceResponse { id: decided.await?.0 }))
+        let (id, state) = decided.await?;
+        // A repeated request decides nothing.
+        let key = key.or_else(|| key_of(state.external(id.parse().ok()?)?));
+        let former = state.externals().filter(|it| key.is_some() && key_of(it) == key);
+        let former_ids = former.map(|it| it.id.to_string()).filter(|other| *other != id).collect();
+        Ok(Response::new(v1::RemoveDeviceResponse { id, former_ids }))
     }
 }
 

@@ -77,7 +77,7 @@ pub(super) fn enforcement(
 /// Says which restrictions a node may not enforce.
 pub(super) fn unenforced(manager: &Manager, state: &State, node: &Node) -> Option<String> {
     let routes =
-        || state.routes().filter(|(_, route)| route.is_guarded() && may_serve_routes(node));
+        || state.service_routes().filter(|(_, route)| route.is_guarded() && may_serve_routes(node));
     let now = manager.core.clock.now();
     let behind = match node.in_touch() {
         true => manager.core.sessions.behind_for(node.id).filter(|time| *time > LATE)?,

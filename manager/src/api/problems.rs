@@ -8,7 +8,7 @@ use weft_manager_controller::{
     volumes::{apart, forks},
 };
 use weft_manager_health::{self as health, Problem, Severity, Subject, node::Standing};
-use weft_model::{State, Time, spec::Role, stack};
+use weft_model::{State, Time, object::VacantRoute, spec::Role, stack};
 use weft_proto::{
     convert::port::short_list,
     v1::{self, problem_service_server::ProblemService},
@@ -22,6 +22,7 @@ const REPORT_BYTES: u64 = 4096;
 /// A leader that can write has recorded a node's silence long before this.
 const UNHEARD: std::time::Duration = std::time::Duration::from_secs(15);
 const MINUTE_MILLIS: u64 = 60_000;
+const VACANT: &str = "vacant";
 
 #[tonic::async_trait]
 impl ProblemService for Api {
@@ -64,6 +65,7 @@ fn is_for_user(problem: &Problem, visible: &State) -> bool {
                 && !problem.cause.starts_with("copy-")
         }
         "path" | "cluster" => true,
+        "route" if problem.cause == VACANT => visible.route(&problem.subject.name).is_ok(),
         "hazard" => services.any(|service| {
             visible.hazards(service).iter().any(|(text, _)| *text == problem.text)
                 || apart::hazards(visible, service).iter().any(|found| found.reason == problem.text)
@@ -212,7 +214,17 @@ fn of_certificates_and_volumes(state: &State, now: Time) -> Vec<Problem> {
         .chain(of_members)
         .chain(of_writers)
         .chain(of_releases(state))
+        .chain(state.vacant_routes().map(|vacant| of_vacant_route(vacant)))
         .collect()
+}
+
+fn of_vacant_route(VacantRoute { route, service_name, .. }: &VacantRoute) -> Problem {
+    let text = format!("{} has no service: {service_name} was removed", route.url());
+    let hint = format!(
+        "weft route create --replace {route} SERVICE:{}, or: weft route rm {route}",
+        route.port
+    );
+    Subject::new("route", &route.to_string()).problem(VACANT, Severity::Critical, text, hint)
 }
 
 fn of_releases(state: &State) -> Vec<Problem> {

@@ -18,9 +18,7 @@ pub(super) fn keep_working(state: &State, earlier: &mut ServiceSpec, now: Time) 
         let Ok((_, present)) = state.route(&route.to_string()) else { continue };
         let [own, working] = [&route.tls, &present.tls].map(|tls| served(state, &route.host, tls));
         let is_of_others = state.routes().any(|(service, other)| {
-            service.spec.name != earlier.name
-                && other.host == route.host
-                && other.tls == present.tls
+            service.name != earlier.name && other.host == route.host && other.tls == present.tls
         });
         let why = own.zip(working).and_then(|(own, working)| {
             let differs = is_of_others && own.der != working.der;

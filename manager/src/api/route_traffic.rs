@@ -86,7 +86,8 @@ pub(super) async fn logs(
 /// Returns whether a request came when its route was already that of the stack which has it now.
 /// The edges remember requests by the route's name, which another stack may have had.
 fn was_for_present_holder(state: &State, request: &v1::RoutedRequest) -> bool {
-    let Ok((service, route)) = state.route(&request.route) else { return false };
+    let Ok((target, route)) = state.route(&request.route) else { return false };
+    let Some(service) = target.service else { return false };
     let has_route = |release: &&StackRelease| {
         let mut routes = release.services.iter().flat_map(|spec| &spec.routes);
         routes.any(|other| other.host == route.host && other.path == route.path)

@@ -1,4 +1,4 @@
-//! The route API. A route is part of its service, so each change is an update of that.
+//! The route API. A service's spec lists its routes, so most changes are updates of services.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -11,6 +11,7 @@ use weft_model::{
     Command, Service, State, Time,
     acme::OrderStep,
     spec::{HTTPS_PORT, Route, RouteTls},
+    state::RouteTarget,
 };
 use weft_proto::{
     convert::{
@@ -49,7 +50,6 @@ impl RouteService for Api {
         };
         let (terms, firewalls) =
             manager.decide_all(named(&request)?, choice).await?.unwrap_or_default();
-        manager.warn(route::widened(&spec.allow));
         let state = manager.view();
         let (owner, route) = find(&state, &spec.name)?;
         let mut service = services::changed(&manager, &state, &request.service)?;
@@ -91,7 +91,10 @@ impl RouteService for Api {
     ) -> Answer<v1::RemoveRouteResponse> {
         let request = request.into_inner();
         let choice = |state: &State, _: &mut dyn IdSource| {
-            let (_, route) = find(state, &request.route)?;
+            let (target, route) = find(state, &request.route)?;
+            if target.service.is_none() {
+                return Ok((vec![Command::RemoveVacantRoute { name: route.to_string() }], ()));
+            }
             // Two services have a route that is moving.
             let holders =
                 state.publishing_services().filter(|it| it.spec.route_like(route).is_some());
@@ -146,8 +149,8 @@ pub fn all(state: &State, now: Time) -> Vec<v1::Route> {
     all.into_iter().map(|(service, route)| view.to_wire(service, route)).collect()
 }
 
-fn find<'a>(state: &'a State, name: &str) -> Result<(&'a Service, &'a Route), Status> {
-    state.route(name).map(|(service, route)| (&**service, route)).map_err(|error| refused(&error))
+fn find<'a>(state: &'a State, name: &str) -> Result<(RouteTarget<'a>, &'a Route), Status> {
+    state.route(name).map_err(|error| refused(&error))
 }
 
 fn creation(
@@ -162,7 +165,7 @@ fn creation(
             .map_err(|error| invalid(&error))?;
         level::keep_newer("RouteSpec", &mut spec, || route::spec(old), level);
         if !request.replace {
-            let message = format!("route {old} already leads to {}:{}", owner.spec.name, old.port);
+            let message = format!("route {old} already leads to {}:{}", owner.name, old.port);
             return Err(hinted(Code::AlreadyExists, message, Some("to change it, add --replace")));
         }
     }
@@ -179,7 +182,8 @@ fn creation(
             && other.path != wanted.path
             && matches!((&other.tls, &wanted.tls), (RouteTls::Secret(old), RouteTls::Secret(new)) if old != new)
     };
-    let others = state.routes().filter(|(_, other)| request.replace && has_other_secret(other));
+    let others =
+        state.service_routes().filter(|(_, other)| request.replace && has_other_secret(other));
     changes.extend(
         others.map(|(holder, it)| (holder.id, Route { tls: wanted.tls.clone(), ..it.clone() })),
     );
@@ -269,20 +273,22 @@ impl<'a> View<'a> {
         self.hosts.get(route.host.as_str()).copied().filter(|_| route.tls != RouteTls::Off)
     }
 
-    fn to_wire(&self, service: &Service, route: &Route) -> v1::Route {
+    fn to_wire(&self, target: RouteTarget<'_>, route: &Route) -> v1::Route {
         let certificate = |tls| certificates::to_wire(self.state, &route.host, tls, self.now);
         // While a route moves, its settings are those of the next service.
-        let port = service.spec.route_like(route).map_or(route.port, |own| own.port);
+        let own = target.service.and_then(|service| service.spec.route_like(route));
+        let port = own.unwrap_or(route).port;
         v1::Route {
             spec: Some(route::spec(&Route { port, ..route.clone() })),
-            service: service.spec.name.clone(),
+            service: target.name.to_owned(),
+            vacant: target.service.is_none(),
             url: route.url(),
             certificate: self.tls(route).map(certificate),
             stats: None,
         }
     }
 
-    async fn check(&self, service: &Service, route: &Route) -> Result<(), Unready> {
+    async fn check(&self, service: RouteTarget<'_>, route: &Route) -> Result<(), Unready> {
         let leaf = self.tls(route).and_then(|tls| served(self.state, &route.host, tls));
         let leaf = leaf.filter(|leaf| leaf.flaw(self.now).is_none());
         if let Some(missing) = self.to_wire(service, route).certificate.filter(|_| leaf.is_none()) {
@@ -293,7 +299,7 @@ impl<'a> View<'a> {
             });
         }
         if !self.state.tasks_of(service.id).any(|task| task.is_ready()) {
-            return Err(format!("service {} has no running task", service.spec.name).into());
+            return Err(format!("service {} has no running task", service.name).into());
         }
         let visit = Visit::of(self.state, &route.host).await?;
         Ok(visit.route(route, leaf.as_ref().map(|leaf| &leaf.der)).await?)

@@ -81,7 +81,7 @@ impl SecretService for Api {
         request: Request<v1::UpdateSecretRequest>,
     ) -> Answer<v1::UpdateSecretResponse> {
         let request = request.into_inner();
-        let is_by_hand = !request.refuse_other_stack;
+        let is_by_hand = !request.from_file;
         let choice = |state: &State, _: &mut dyn IdSource| {
             let secret = find(state, request.kind, &request.secret)?;
             let mut labels = secret.spec.labels.clone();
@@ -138,7 +138,10 @@ impl SecretService for Api {
         let unused = |state: &State| {
             let specs = || state.services().flat_map(|service| service.specs_in_use());
             let unused = state.secrets(kind).filter(|it| !specs().any(|spec| it.is_used_by(spec)));
-            let unused = unused.filter(|secret| containers.check_unused(secret).is_ok());
+            let unused = unused.filter(|secret| {
+                containers.check_unused(secret).is_ok()
+                    && !state.vacant_routes().any(|it| secret.is_used_by_route(&it.route))
+            });
             unused.map(|secret| Command::RemoveSecret { id: secret.id }).collect()
         };
         let (outcome, before) = manager.decide_each(name, unused).await?;

@@ -181,12 +181,16 @@ impl ServiceService for Api {
     ) -> Answer<RemoveServiceResponse> {
         let manager = self.manager()?;
         let name = named(request.get_ref())?;
-        let RemoveServiceRequest { service, .. } = request.into_inner();
+        let RemoveServiceRequest { service, keep_routes, .. } = request.into_inner();
         let mut notices = Vec::new();
         let choice = |state: &State, _: &mut dyn IdSource| {
             let service = resolve::service(state, &service)?;
             notices = notices::of_removed_service(&service);
-            Ok(Command::RemoveService { id: service.id })
+            let id = service.id;
+            Ok(match keep_routes && !service.spec.routes.is_empty() && state.has_latest_level() {
+                true => Command::RemoveServiceKeepRoutes { id },
+                false => Command::RemoveService { id },
+            })
         };
         let (service_id, _) = manager.decide(name, choice).await?;
         notices.extend(manager.openings());
@@ -208,6 +212,9 @@ pub(super) fn create(
     ids: &mut dyn IdSource,
 ) -> Result<Command, Status> {
     let mut spec = parse_spec(state, wire, source)?;
+    if let Source::Command(_) = source {
+        state.return_vacant_routes(&mut spec);
+    }
     state.choose_default_network(&mut spec, None);
     prepare_ports(state, &mut spec, &[])?;
     let spec = Arc::new(spec);

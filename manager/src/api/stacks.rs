@@ -72,8 +72,6 @@ impl StackService for Api {
             };
             with_allocations(&manager, networks, deploy).await?
         };
-        let routes = request.services.iter().flat_map(|spec| &spec.routes);
-        manager.warn(weft_proto::convert::route::widened(routes.flat_map(|route| &route.allow)));
         let present = manager.view();
         // A deployment that is repeated closes nothing, but what the first has closed may still be open.
         manager.warn(present.nodes().filter_map(|node| {

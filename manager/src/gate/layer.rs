@@ -209,8 +209,9 @@ impl AuthorizationLayer {
             request.extensions_mut().insert(Limited);
         }
         let permissions = person::permissions(request.headers()).map_err(answer)?;
+        let batch = person::batch(request.headers()).map_err(answer)?;
         let actor = person.map(|name| {
-            Arc::new(Actor { permissions, ..Actor::new(name, caller.grant().cloned()) })
+            Arc::new(Actor { permissions, batch, ..Actor::new(name, caller.grant().cloned()) })
         });
         // These answers come from nodes, and not from the user's view of the state.
         let is_from_node = rule.path.ends_with("/Logs") || rule.path.contains("TaskContainer");

@@ -225,6 +225,18 @@ fn check_ids(grant: &Grant, state: &State, ids: &str) -> Result<(), Status> {
     Err(refused(&Rejected::NotGranted { what, hint: "only an administrator may".to_owned() }))
 }
 
+/// Reads the name that a call shares with the others of its release.
+pub(super) fn batch(headers: &HeaderMap) -> Result<String, Status> {
+    const LENGTH_MAX: usize = 64;
+    let Some(value) = headers.get(access::BATCH) else { return Ok(String::new()) };
+    value.to_str().ok().filter(|text| text.len() <= LENGTH_MAX).map(str::to_owned).ok_or_else(
+        || {
+            let text = format!("{}: expected at most {LENGTH_MAX} ASCII characters", access::BATCH);
+            Status::invalid_argument(text)
+        },
+    )
+}
+
 /// Reads what a call asks for explicitly.
 pub(super) fn permissions(headers: &HeaderMap) -> Result<BTreeSet<Permission>, Status> {
     let lists = headers.get_all(access::ALLOW).iter().map(|list| list.to_str().unwrap_or("?"));

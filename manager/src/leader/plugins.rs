@@ -163,7 +163,12 @@ fn attach(
 /// Records why the tasks of a service have no addresses.
 async fn explain(core: &Core, service: ServiceId, status: &Status) {
     let (reason, now) = (status.message().to_owned(), core.clock.now());
-    let stuck = PendingReason { reason, hint: hint_of(status).unwrap_or_default(), since: now };
+    let stuck = PendingReason {
+        reason,
+        hint: hint_of(status).unwrap_or_default(),
+        since: now,
+        awaits_service: false,
+    };
     let mut tasks = waiting_of(&core.store.view(), service);
     tasks.retain(|task| task.stuck.as_ref().is_none_or(|known| known.reason != stuck.reason));
     let explain = |task: &Arc<Task>| Command::Explain { task: task.id, stuck: Some(stuck.clone()) };

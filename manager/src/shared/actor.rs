@@ -24,13 +24,21 @@ pub(crate) struct Actor {
     pub grant: Option<Arc<Grant>>,
     /// What the call asks for in its metadata.
     pub permissions: BTreeSet<Permission>,
+    /// See [`Note::batch`].
+    pub batch: String,
     /// What the last decision of the call has opened and closed. The gate adds it to the answer.
     pub access: Arc<arc_swap::ArcSwapOption<v1::AccessChange>>,
 }
 
 impl Actor {
     pub(crate) fn new(name: String, grant: Option<Arc<Grant>>) -> Self {
-        Self { name, grant, permissions: BTreeSet::new(), access: Arc::default() }
+        Self {
+            name,
+            grant,
+            permissions: BTreeSet::new(),
+            batch: String::new(),
+            access: Arc::default(),
+        }
     }
 
     /// Describes the commands that lead from one state to the next, for the audit record and the caller.
@@ -73,7 +81,8 @@ impl Actor {
         }
         actor.access.store((change != v1::AccessChange::default()).then(|| Arc::new(change)));
 
-        Some(Arc::new(Note { actor: actor.name.clone(), deeds }))
+        let batch = if state.has_latest_level() { actor.batch.clone() } else { String::new() };
+        Some(Arc::new(Note { actor: actor.name.clone(), deeds, batch }))
     }
 
     /// A repeated request gets its result before any check, and so must be the user's own.

@@ -25,7 +25,7 @@ const SETTLING: Duration = Duration::from_secs(30);
 
 /// Returns the routes that tasks are meant to answer.
 fn served(state: &State) -> impl Iterator<Item = (&Service, &Route)> {
-    let routes = state.routes().map(|(service, route)| (&**service, route));
+    let routes = state.service_routes().map(|(service, route)| (&**service, route));
     routes.filter(|(service, route)| {
         route.redirect.is_empty() && !service.stopped && service.spec.mode.replicas() != Some(0)
     })

@@ -452,6 +452,14 @@ async fn a_worker_obeys_only_the_managers_in_its_assignments() {
     }
     assert_eq!(call(follow, DEMOTED, true).await, Ok(()));
     assert_eq!(call(exec, DEMOTED, true).await, Err(Code::FailedPrecondition));
+
+    // It may have missed a revocation.
+    let of_client = async |adrift| {
+        let peer = Some(members.certificate(Client, "alice"));
+        send(&gate(adrift), get("/weft.v1.ClusterService/Info"), 'C', peer).await
+    };
+    of_client(false).await.unwrap();
+    assert!(of_client(true).await.unwrap_err().message().contains("out of touch"));
 }
 
 #[tokio::test]

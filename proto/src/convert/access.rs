@@ -13,6 +13,9 @@ pub const ALLOW: &str = "weft-allow";
 pub const OPEN_ACCESS: &str = "open-access";
 pub const OVERWRITE_SECRETS: &str = "overwrite-secrets";
 
+/// Metadata entry with a name that the calls of one release share.
+pub const BATCH: &str = "weft-batch";
+
 const HEADER: &str = "weft-access-bin";
 /// Some libraries refuse more than 8 KiB of headers.
 const BYTES_MAX: usize = 3_000;

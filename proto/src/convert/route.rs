@@ -58,26 +58,21 @@ fn spec_of(wire: &v1::RouteSpec) -> Result<Route, Invalid> {
     Ok(Route { host, path, port, tls, redirect, allow, basic_auth: basic_auth.clone(), timeout })
 }
 
-/// Returns a warning for each CIDR that has bits beyond its length, as after a slip in that length.
-pub fn widened<'a>(texts: impl IntoIterator<Item = &'a String>) -> Vec<String> {
-    let nets =
-        texts.into_iter().filter_map(|text| prefix(text.trim())).filter(|net| *net != net.trunc());
-    nets.map(|net| {
-        format!("{net} means all of {}; for one address, write {}", net.trunc(), net.addr())
-    })
-    .collect()
-}
-
 /// Parses addresses and CIDRs.
 pub(super) fn prefixes(field: Field, texts: &[String]) -> Result<Vec<IpNet>, Invalid> {
     if let Some(text) = texts.get(PREFIXES_MAX) {
         return Err(Invalid::new(field, text, format!("at most {PREFIXES_MAX} networks")));
     }
     let parse = |text: &str| {
-        prefix(text).map(|net| net.trunc()).ok_or_else(|| {
-            Invalid::new(field.clone(), text, "is no address or CIDR")
-                .hint("write it like 192.0.2.0/24")
-        })
+        let invalid = |reason| Invalid::new(field.clone(), text, reason);
+        let net = prefix(text)
+            .ok_or_else(|| invalid("is no address or CIDR").hint("write it like 192.0.2.0/24"))?;
+        if net != net.trunc() {
+            let hint =
+                format!("write {} for all of it, or {} for one address", net.trunc(), net.addr());
+            return Err(invalid("is an address within a network").hint(hint));
+        }
+        Ok(net)
     };
     texts.iter().map(|text| parse(text.trim())).collect()
 }

@@ -131,6 +131,7 @@ pub(super) fn update_status(status: &UpdateStatus) -> v1::UpdateStatus {
         completed_at: status.completed.map(value::timestamp),
         message: status.message.clone(),
         pause_after: status.pause_after,
+        not_rolled_back: status.not_rolled_back.clone(),
         awaited_job: status
             .message
             .strip_prefix(UpdateStatus::WAITS_FOR)

@@ -100,6 +100,7 @@ pub fn stuck(stuck: &PendingReason, retry: Option<Time>) -> v1::Stuck {
         hint: stuck.hint.clone(),
         since: Some(timestamp(stuck.since)),
         next_retry: retry.map(timestamp),
+        awaits_service: stuck.awaits_service,
     }
 }
 

@@ -296,7 +296,11 @@ impl Client {
     async fn remove_service(&mut self, name: String) {
         let what = format!("remove service {name}");
         let call = |request_id| {
-            Call::RemoveService(RemoveServiceRequest { service: name.clone(), request_id })
+            Call::RemoveService(RemoveServiceRequest {
+                service: name.clone(),
+                keep_routes: false,
+                request_id,
+            })
         };
         match self.caller.call(&what, call).await {
             Outcome::Done(_) => drop(self.caller.expected.lock().services.remove(&name)),

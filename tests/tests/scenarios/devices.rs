@@ -194,7 +194,13 @@ fn device_reaches_only_what_is_allowed_until_it_is_removed() {
     lab.host(2).start();
     settles();
 
-    weft(&lab, "device rm phone").ok();
+    move_to("n2");
+    settles();
+    lab.host(2).stop();
+    move_to("n1");
+    weft(&lab, "device rm phone").refused(1, &["n2 has not confirmed the removal"]);
+    lab.host(2).start();
+    eventually("the old gateway confirms", TIMEOUT * 2, || weft(&lab, "device ls -q").is(""));
     eventually("the port is closed", TIMEOUT, || listener(n1).is(""));
     assert_eq!(fs::read_dir(n1.run_dir().join("routers")).unwrap().count(), 0);
 }

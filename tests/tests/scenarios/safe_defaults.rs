@@ -39,6 +39,29 @@ fn secrets_keep_their_bytes_their_users_and_their_privacy() {
 }
 
 #[test]
+fn what_would_go_wrong_unseen_is_refused() {
+    let lab = Lab::cluster("safe-refusals", 1, 0);
+    let sh = |script: &str| shell(&lab, 1, script);
+    sh("weft cluster ca --rotate --external-ca protocol=cfssl,url=https://ca.test")
+        .refused(125, &["--external-ca", "--ca-cert"]);
+    sh("weft cluster update --trusted-proxy 192.0.2.7/24")
+        .refused(1, &["192.0.2.0/24 for all of it"]);
+
+    let file = |keys: &str| {
+        let secrets = "secrets: {token: {file: token}, used: {file: token}}";
+        format!(
+            "printf x >token; echo \"{{name: p, services: {{a: {{image: '$IMAGE', command: sh, {keys}}}}}, {secrets}}}\" >compose.yml"
+        )
+    };
+    sh("mkdir conf; echo x >conf/app.conf").ok();
+    sh(&format!("{}; weft compose up --plan", file("volumes: ['./conf:/etc/app:rw']")))
+        .refused(1, &["x-weft-content"]);
+    let keys = "build: {context: ., secrets: [token]}, secrets: [used]";
+    let plan = sh(&format!("{}; weft stack deploy --plan -c compose.yml p", file(keys))).ok();
+    assert!(plan.contains("p_used") && !plan.contains("p_token"), "{plan}");
+}
+
+#[test]
 fn internal_network_stays_internal_with_a_published_port() {
     let lab = Lab::cluster("safe-internal", 1, 0);
     let _server = lab.outside_server(8099);

@@ -88,7 +88,7 @@ fn deployment_names_what_it_ignores_and_undoes() {
     let stack = |replicas: u32, tag: u32| {
         format!(
             "  db: {{<<: *base, x-weft-drain-timeout: 0s, \
-                     logging: {{driver: gelf, options: {{gelf-address: here}}}}}}\n  \
+                     logging: {{driver: local, options: {{gelf-address: here}}}}}}\n  \
                web: {{<<: *base, environment: {{TAG: {tag}}}, deploy: {{replicas: {replicas}}}, \
                       ports: [{{target: 80, published: 8080, x-weft-affinity: client, \
                                x-weft-local: true}}, \
@@ -100,13 +100,13 @@ fn deployment_names_what_it_ignores_and_undoes() {
     write_stack(&lab, &stack(1, 1));
     let first = deploy("");
     first.ok();
-    for words in ["logging.driver: ignored", "app_db: 1/1 converged", "3 services converged"] {
+    for words in ["gelf-address: ignored", "app_db: 1/1 converged", "3 services converged"] {
         assert!(first.stderr.contains(words), "{words}: {first}");
     }
     let specs = sh("weft service inspect app_db app_web app_job").json();
     let [db, web, job] = [0, 1, 2].map(|at| &specs[at]["Spec"]);
     assert_eq!(db["EndpointSpec"]["DrainTimeout"], 0);
-    assert_eq!(db["TaskTemplate"]["LogDriver"]["Name"], "gelf");
+    assert_eq!(db["TaskTemplate"]["LogDriver"]["Name"], "local");
     assert_eq!(db["TaskTemplate"]["LogDriver"]["Options"]["gelf-address"], "here");
     let ports = &web["EndpointSpec"]["Ports"];
     assert!(ports[0]["Affinity"] == "client" && ports[0]["Local"] == true, "{ports}");
@@ -117,15 +117,16 @@ fn deployment_names_what_it_ignores_and_undoes() {
 
     // A setting without effect replaces no task.
     let before = sh("weft service ps -q app_db").ok();
-    let changed = sh("weft service update --log-driver fluentd app_db");
-    assert!(changed.stderr.contains("log driver fluentd has no effect"), "{changed}");
+    sh("weft service update --log-driver fluentd app_db").refused(1, &["would send no logs"]);
+    sh("weft service update --log-driver local --log-opt shade=red app_db")
+        .warns(&["log option shade has no effect"]);
     assert_eq!(sh("weft service ps -q app_db").ok(), before);
     let options = "--log-driver local --log-opt mode=non-blocking --log-opt shade=blue";
     let plan = sh(&format!("weft service update --plan {options} app_db"));
     assert_eq!(plan.stderr.matches("has no effect").count(), 2, "{plan}");
     sh("weft service update --log-driver local --log-opt max-size=big app_db").refused(1, &["10m"]);
     sh("weft service update -d --limit-memory 64m --mount-add type=tmpfs,dst=/t app_db").ok();
-    let pretty = ["Memory:\t64MiB", "Target:\t/t", "Networks:\tapp_default", "Name:\t\tfluentd"];
+    let pretty = ["Memory:\t64MiB", "Target:\t/t", "Networks:\tapp_default", "Name:\t\tlocal"];
     shows(&lab, 1, "weft service inspect --pretty app_db", &pretty);
 
     sh("weft service update -d --env-add KEY=tulip app_web; weft service scale -d app_web=2").ok();

@@ -115,7 +115,11 @@ fn is_missing(name: &str) -> bool {
 /// # Errors
 /// `Invalid` if the container names a profile that is not loaded.
 pub(super) fn choose(config: &ContainerConfig) -> Result<String, Error> {
-    let state = AppArmor::prepare();
+    choose_in(AppArmor::prepare(), Path::new(LOADED).exists(), config)
+}
+
+/// `can_load` tells whether the kernel's interface for profiles is mounted.
+fn choose_in(state: AppArmor, can_load: bool, config: &ContainerConfig) -> Result<String, Error> {
     if state == AppArmor::Off {
         return Ok(String::new());
     }
@@ -128,9 +132,7 @@ pub(super) fn choose(config: &ContainerConfig) -> Result<String, Error> {
         APPARMOR_UNCONFINED => Ok(name.to_owned()),
         DEFAULT | RELAXED if state == AppArmor::Ready => Ok(name.to_owned()),
         // As in Docker, a host that cannot load any profile counts as one without AppArmor.
-        DEFAULT | RELAXED
-            if given.is_empty() && (state == AppArmor::NoParser || !Path::new(LOADED).exists()) =>
-        {
+        DEFAULT | RELAXED if given.is_empty() && (state == AppArmor::NoParser || !can_load) => {
             Ok(String::new())
         }
         DEFAULT | RELAXED => refuse(
@@ -195,6 +197,17 @@ mod tests {
 
     use super::*;
     use crate::{ContainerId, Image, Missing};
+
+    #[test]
+    fn container_does_not_start_without_a_profile_that_the_kernel_has_refused() {
+        let id = ContainerId::new("c").unwrap();
+        let config = ContainerConfig::new(id, Image::Rootfs("/".into()), Vec::new());
+        let refused = || AppArmor::Refused("no memory".to_owned());
+        let error = choose_in(refused(), true, &config).unwrap_err().to_string();
+        assert!(error.contains("no memory"), "{error}");
+        assert_eq!(choose_in(refused(), false, &config).unwrap(), "");
+        assert_eq!(choose_in(AppArmor::Ready, true, &config).unwrap(), DEFAULT);
+    }
 
     fn profile(change: impl FnOnce(&mut ContainerSpec)) -> String {
         let id = ContainerId::new("c").unwrap();

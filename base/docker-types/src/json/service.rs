@@ -137,6 +137,7 @@ impl UpdateStatus {
             phase: _,
             pause_after: _,
             awaited_job: _,
+            not_rolled_back: _,
         } = status;
         let [started_at, completed_at] = [started_at, completed_at].map(|at| rfc3339(at.as_ref()));
         Self { state, started_at, completed_at, message }
@@ -144,7 +145,9 @@ impl UpdateStatus {
 }
 
 impl Stuck {
-    pub(crate) fn new(v1::Stuck { reason, hint, since, next_retry }: v1::Stuck) -> Self {
+    pub(crate) fn new(
+        v1::Stuck { reason, hint, since, next_retry, awaits_service: _ }: v1::Stuck,
+    ) -> Self {
         let [since, next_retry] = [since, next_retry].map(|at| Some(rfc3339(at.as_ref())));
         Self { reason, hint, since, next_retry }
     }

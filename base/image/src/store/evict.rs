@@ -28,6 +28,13 @@ impl Store {
         self.change_record(id, |record| record.pulled = false)
     }
 
+    /// Returns whether an image was built for a deployment, and has just been sent or used.
+    pub(super) fn is_fresh_build(&self, image: &Image) -> bool {
+        self.state().images.get(&image.id).is_some_and(|record| record.pulled)
+            && image.digests.is_empty()
+            && age(&self.image_dir(&image.id)) < MIN_AGE
+    }
+
     /// Returns the used part of the store's disk in percent: of its blocks or inodes, whichever is more.
     pub fn disk_used(&self) -> Result<u64, Error> {
         let disk = nix::sys::statvfs::fstatvfs(&self.disk);

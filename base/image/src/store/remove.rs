@@ -62,10 +62,11 @@ impl Store {
     }
 
     /// Removes the images without a tag, or all images with `all`, except those that containers use
-    /// (`in_use`, by ID). Also removes the layers of failed pulls.
+    /// (`in_use`, by ID) and builds that may be about to be deployed. Also removes the layers of failed pulls.
     pub fn prune(&self, all: bool, in_use: &BTreeSet<Digest>) -> Result<Removed, Error> {
         let mut gone = self.images();
         gone.retain(|image| (all || image.tags.is_empty()) && !in_use.contains(&image.id));
+        gone.retain(|image| !self.is_fresh_build(image));
         // First: on a full disk, the names can only be written afterwards.
         let (layers, freed) = self.remove_abandoned_layers(Duration::ZERO)?;
         let mut removed = self.delete(&gone)?;

@@ -188,6 +188,17 @@ fn names_images_and_layers_are_removed() {
 }
 
 #[test]
+fn prune_keeps_a_build_that_has_just_been_sent() {
+    let (_dir, store) = store();
+    let id = store.commit_pulled(&NewImage { config: &config(&[]), manifest: None, names: &[] });
+    let id = id.unwrap();
+    assert!(store.prune(true, &BTreeSet::new()).unwrap().images.is_empty());
+    let long_ago = std::time::SystemTime::UNIX_EPOCH;
+    fs::File::open(store.image_dir(&id)).unwrap().set_modified(long_ago).unwrap();
+    assert_eq!(store.prune(true, &BTreeSet::new()).unwrap().images, [id]);
+}
+
+#[test]
 fn prune_removes_the_layers_that_no_image_has_and_no_pull_holds() {
     let (_dir, store) = store();
     let (abandoned, hold) = store.unpack_unknown(&layer("a")[..]).unwrap();

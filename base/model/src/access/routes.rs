@@ -8,6 +8,7 @@ use super::{Guard, Opening, predecessors, some_of};
 use crate::{
     Service, State,
     spec::{Route, ServiceSpec},
+    state::RouteTarget,
 };
 
 /// Returns the route that the edge chooses among `all` for the name of `wanted`.
@@ -109,6 +110,7 @@ pub(super) fn openings(before: &State, after: &State) -> Vec<Opening> {
         Some((old, new)) => old.spec.routes != new.spec.routes,
         None => pair.any().any(|service| !service.spec.routes.is_empty()),
     });
+    let is_rerouted = is_rerouted || before.vacant_routes().ne(after.vacant_routes());
     if !(is_rerouted || proxies.is_some() || !forgotten.is_empty() || before.changes_hosts(after)) {
         return Vec::new();
     }
@@ -124,17 +126,17 @@ pub(super) fn openings(before: &State, after: &State) -> Vec<Opening> {
     }
     // A name that did not lead to the service is another way to its restricted pages.
     for (service, new) in
-        new_routes.iter().filter(|(service, _)| before.service(service.id) != Some(service))
+        after.service_routes().filter(|(service, _)| before.service(service.id) != Some(service))
     {
         for former in predecessors(before, after, &service.spec) {
             for old in former.routes.iter().filter(|route| route.is_guarded()) {
                 let is_new = |name: &Route| {
                     serving(&old_routes, name).is_none_or(|(owner, route)| {
-                        owner.spec.name != former.name || !route.redirect.is_empty()
+                        owner.name != former.name || !route.redirect.is_empty()
                     })
                 };
                 let is_served = |name: &Route| {
-                    serving(&new_routes, name).is_some_and(|(_, route)| route == new)
+                    serving(&new_routes, name).is_some_and(|(_, route)| *route == new)
                 };
                 ways.extend(
                     same_pages(old, new).filter(is_new).filter(is_served).map(|name| (name, old)),
@@ -144,7 +146,7 @@ pub(super) fn openings(before: &State, after: &State) -> Vec<Opening> {
     }
     let mut all = Vec::new();
     for (name, old) in ways {
-        let Some((service, new)) =
+        let Some((RouteTarget { service: Some(service), .. }, new)) =
             serving(&new_routes, &name).filter(|(_, route)| route.redirect.is_empty())
         else {
             continue;

@@ -60,15 +60,17 @@ fn compare(before: &State, old: &ServiceSpec, after: &State, new: &ServiceSpec) 
         }
     }
     if old.container.is_confined() {
+        // An update keeps the limits, unless it has a setting that they refuse. A new service lacks
+        // them without a word in its file.
+        let is_stated = before.service_named(&new.name).is_some();
         let had = Vec::from_iter(old.container.listed(NODE_PORTS));
         let ports = some_of(new.container.listed(NODE_PORTS).filter(|port| !had.contains(port)));
         found.extend(ports.map(|ports| {
-            opening(Guard::Confinement, format!("may connect to nodes at port {ports}"), true)
+            opening(Guard::Confinement, format!("may connect to nodes at port {ports}"), is_stated)
         }));
         if !new.container.is_confined() {
-            // A file keeps the limits, unless it has a setting that they refuse.
             let text = "runs without the limits of users".to_owned();
-            found.push(opening(Guard::Confinement, text, true));
+            found.push(opening(Guard::Confinement, text, is_stated));
         }
     }
     found

@@ -62,6 +62,13 @@ impl State {
         for service in self.publishing_services().filter(|it| !it.spec.routes.is_empty()) {
             items.insert(Key::Routes(service.id), Item::Routes(self.routes_item(service, own)));
         }
+        let mut vacant = BTreeMap::<_, Vec<_>>::new();
+        for one in self.vacant_routes() {
+            vacant.entry(one.service).or_default().push(one.route.clone());
+        }
+        for (former, routes) in vacant {
+            items.insert(Key::Routes(former), Item::Routes(self.without_tasks(routes, own)));
+        }
         let mut first_hosts = BTreeMap::new();
         for (host, tls) in self.routed_hosts() {
             let is_shared = matches!(tls, RouteTls::Secret(_));
@@ -101,7 +108,13 @@ impl State {
         // The ingress network is the last one of a task.
         let earlier = earlier
             .filter_map(|it| Some((*it.attachments.last()?, with_new_routes(&it.routes, &ports))));
-        let routes = self.served_routes(service);
+        RoutesItem {
+            earlier: earlier.collect(),
+            ..self.without_tasks(self.served_routes(service), own)
+        }
+    }
+
+    fn without_tasks(&self, routes: Vec<Route>, own: &Node) -> RoutesItem {
         let protected = routes.iter().filter(|route| !route.basic_auth.is_empty());
         let passwords = protected.filter_map(|route| {
             let secret = self.route_secret(&route.basic_auth)?;
@@ -112,7 +125,7 @@ impl State {
             Some((route.basic_auth.clone(), (salt, hashes)))
         });
         RoutesItem {
-            earlier: earlier.collect(),
+            earlier: BTreeMap::new(),
             passwords: passwords.collect(),
             routes,
             draining: own.spec.availability == crate::spec::Availability::Drain,

@@ -23,6 +23,9 @@ pub struct UpdateStatus {
     /// Number of slots after which the update pauses, or has paused; 0: it goes on to the end.
     #[serde(default, skip_serializing_if = "is_default")]
     pub pause_after: u32,
+    /// After an automatic rollback: the services of the release that have not returned, and why.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub not_rolled_back: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -205,8 +208,12 @@ pub struct TaskStatus {
 }
 
 impl TaskStatus {
-    /// Message of a task that exits with 0 because of a `stop` on its node.
+    /// Message of a task that exits because of a `stop` on its node.
     pub const STOPPED_ON_NODE: &str = "stopped by a command on its node";
+
+    pub fn is_stopped_on_node(&self) -> bool {
+        self.message == Self::STOPPED_ON_NODE
+    }
 }
 
 /// Progress of a task that keeps its connections for a while before it stops.

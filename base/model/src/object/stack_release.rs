@@ -31,6 +31,9 @@ pub struct StackRelease {
     /// The names of the networks in use. A stack that is deployed again gets new ones of these names.
     #[serde(default, skip_serializing_if = "is_default")]
     pub networks: BTreeMap<NetworkId, String>,
+    /// See [`crate::team::Note::batch`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub batch: String,
 }
 
 impl StackRelease {

@@ -80,6 +80,7 @@ impl State {
             || self.revoked_clients().ne(next.revoked_clients())
             || self.changes_hosts(next)
             || self.route_moves != next.route_moves
+            || self.vacant_routes != next.vacant_routes
             || services.iter().flat_map(Pair::any).any(|it| !it.spec.routes.is_empty())
             || nodes.iter().any(moved)
             || (nodes.iter().any(reached_otherwise) && (self.uses_relays() || next.uses_relays()))

@@ -131,6 +131,7 @@ impl State {
             Command::Transaction
             | Command::PauseAfter { .. }
             | Command::RecordRelease { .. }
+            | Command::MoveRoute { .. }
             | Command::ForgetReleases { .. } => return None,
             Command::CreateService { spec, .. } => match spec.container.one_off {
                 Some(id) => service("service run", id)?,
@@ -144,7 +145,13 @@ impl State {
                 };
                 Deed { detail: fields(&self.service(*id)?.spec, spec), ..service(action, *id)? }
             }
-            Command::RemoveService { id } => service("service rm", *id)?,
+            Command::RemoveService { id } | Command::RemoveServiceKeepRoutes { id } => {
+                service("service rm", *id)?
+            }
+            Command::RemoveVacantRoute { name } => Deed {
+                stack: self.route(name).ok()?.0.stack.unwrap_or_default().to_owned(),
+                ..plain("route rm", name)
+            },
             Command::RunJob { id, .. } => service("service run", *id)?,
             Command::SetStopped { id, stopped: true } => service("compose stop", *id)?,
             Command::SetStopped { id, stopped: false } => service("compose start", *id)?,

@@ -17,6 +17,11 @@ impl State {
         self.level
     }
 
+    /// Returns whether all nodes know the parts of the state that this release has added.
+    pub fn has_latest_level(&self) -> bool {
+        self.level >= LEVEL
+    }
+
     /// Returns whether the cluster waits for the upgrade of nodes that are too old to take part.
     /// Until then, only its members change.
     pub fn awaits_upgrade(&self) -> bool {

@@ -81,6 +81,7 @@ impl State {
             Command::RemoveService { id }
             | Command::SetStopped { id, .. }
             | Command::SetNextImage { id, pin: None }
+            | Command::RemoveServiceKeepRoutes { id }
             | Command::PauseAfter { id, .. }
             | Command::RunJob { id, .. }
             | Command::Rebalance { id, .. } => judge.service(*id).map(drop),
@@ -91,6 +92,9 @@ impl State {
             Command::MoveRoute { moving, .. } => {
                 let from = self.service_named(&moving.from);
                 judge.service(from.ok_or_else(|| not_found("service", &moving.from))?.id).map(drop)
+            }
+            Command::RemoveVacantRoute { name } => {
+                judge.deploys(self.route(name)?.0.stack).map(drop)
             }
             Command::CreateNetwork { spec, .. } => {
                 judge.new_object(&spec.name, &spec.labels)?;

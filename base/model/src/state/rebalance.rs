@@ -22,8 +22,14 @@ impl State {
             false => (UpdateState::Updating, None, "rebalance in progress".to_owned()),
         };
         self.edit_service(id, |service| {
-            service.update =
-                Some(UpdateStatus { pause_after: 0, state, started, completed, message });
+            service.update = Some(UpdateStatus {
+                pause_after: 0,
+                not_rolled_back: String::new(),
+                state,
+                started,
+                completed,
+                message,
+            });
             service.rebalance.clone_from(moves);
             Ok(())
         })

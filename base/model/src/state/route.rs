@@ -33,17 +33,47 @@ impl Node {
     }
 }
 
+/// The service that a route leads to.
+#[derive(Clone, Copy, Debug)]
+pub struct RouteTarget<'a> {
+    pub id: ServiceId,
+    pub name: &'a str,
+    pub stack: Option<&'a str>,
+    /// `None` if the route is [vacant](crate::object::VacantRoute).
+    pub service: Option<&'a Arc<Service>>,
+}
+
 impl State {
-    /// Returns each route with the service that gets its requests.
-    pub fn routes(&self) -> impl Iterator<Item = (&Arc<Service>, &Route)> {
-        self.publishing_services().flat_map(move |service| {
+    /// Returns all routes, each with the service that gets its requests.
+    pub fn routes(&self) -> impl Iterator<Item = (RouteTarget<'_>, &Route)> {
+        let served = self.publishing_services().flat_map(move |service| {
+            let target = RouteTarget {
+                id: service.id,
+                name: &service.spec.name,
+                stack: crate::stack::name(&service.spec.labels),
+                service: Some(service),
+            };
             let routes = service.spec.routes.iter();
-            routes.filter_map(move |route| Some((service, self.as_served(service, route)?)))
-        })
+            routes.filter_map(move |route| Some((target, self.as_served(service, route)?)))
+        });
+        served.chain(self.vacant_routes().map(|vacant| {
+            let target = RouteTarget {
+                id: vacant.service,
+                name: &vacant.service_name,
+                stack: vacant.stack.as_deref(),
+                service: None,
+            };
+            (target, &vacant.route)
+        }))
+    }
+
+    /// Like [`Self::routes`], without the vacant ones.
+    pub fn service_routes(&self) -> impl Iterator<Item = (&Arc<Service>, &Route)> {
+        self.routes().filter_map(|(target, route)| Some((target.service?, route)))
     }
 
     /// Finds a route by `HOST[/PATH]`.
-    pub fn route(&self, name: &str) -> Result<(&Arc<Service>, &Route), Rejected> {
+    pub fn route(&self, name: &str) -> Result<(RouteTarget<'_>, &Route), Rejected> {
         let (host, path) = Route::split(name);
         let found = self.routes().find(|(_, route)| route.host == host && route.path == path);
         found.ok_or_else(|| not_found("route", crate::spec::escape(name, 100)))
@@ -136,7 +166,7 @@ impl State {
         spec: &ServiceSpec,
     ) -> Result<(), Rejected> {
         self.check_edge_ports(own, spec)?;
-        let others = || self.routes().filter(|(service, _)| Some(service.id) != own);
+        let others = || self.service_routes().filter(|(service, _)| Some(service.id) != own);
         for route in &spec.routes {
             let same = others().find(|(_, it)| it.host == route.host && it.path == route.path);
             let is_moving = self.route_move(route).is_some_and(|it| it.concerns(&spec.name));
@@ -152,7 +182,10 @@ impl State {
                 self.route_secret(name).ok_or_else(missing)?;
             }
         }
-        if !spec.routes.is_empty() && others().count() + spec.routes.len() > ROUTES_MAX {
+        let vacant = self.vacant_routes().filter(|it| spec.route_like(&it.route).is_none());
+        if !spec.routes.is_empty()
+            && others().count() + vacant.count() + spec.routes.len() > ROUTES_MAX
+        {
             return Err(Rejected::Exhausted {
                 pool: "the number of routes".to_owned(),
                 detail: format!("a cluster has at most {ROUTES_MAX}"),
@@ -196,7 +229,8 @@ impl State {
                 return Err(Rejected::Forbidden { what, why, hint });
             }
         } else if let Some((port, _)) = published(spec)
-            && let Some((route, name)) = all.find_map(|it| Some((it.routes.first()?, &it.name)))
+            && let Some((RouteTarget { name, .. }, route)) =
+                self.routes().find(|(target, _)| Some(target.id) != own)
         {
             return Err(Rejected::Forbidden {
                 what: format!("port {port}/tcp cannot be published"),

@@ -53,6 +53,7 @@ impl State {
             slot_addresses: BTreeMap::new(),
         };
         self.services.insert_mut(id, Arc::new(service));
+        self.fill_routes(spec);
         self.check_affinity(id)?;
         Ok(Applied::of(id))
     }
@@ -124,14 +125,21 @@ impl State {
                 UpdateKind::Rollback => (UpdateState::RollbackStarted, "rollback in progress"),
             };
             let message = message.to_owned();
-            let status =
-                UpdateStatus { state, started: self.now, completed: None, message, pause_after: 0 };
+            let status = UpdateStatus {
+                state,
+                started: self.now,
+                completed: None,
+                message,
+                pause_after: 0,
+                not_rolled_back: String::new(),
+            };
             // A job is not rolled out: it runs again.
             next.update = (!spec.mode.is_job()).then_some(status);
         }
         self.services.insert_mut(id, Arc::new(next));
         self.check_affinity(id)?;
         self.end_route_moves(&spec.name);
+        self.fill_routes(spec);
         self.release_vips(&service.vips, vips);
         self.drop_unused_contents();
         Ok(Applied::of(id))

@@ -73,15 +73,35 @@ impl State {
             && pairs().all(|(old, new)| unrotated(old).makes_same_tasks(&unrotated(new)));
         if self.stack_history(stack).is_empty() && !old.is_empty() {
             // The stack is older than its history, and this change can be rolled back too.
-            let first = StackRelease { actor: String::new(), ..before.next_release(stack) };
+            let first = StackRelease {
+                actor: String::new(),
+                batch: String::new(),
+                ..before.next_release(stack)
+            };
             self.push_change(stack, first);
         }
         if !adjusts && before.has_halted_update(stack) {
             self.mark_current(stack, true);
         }
         let is_automatic = self.note().is_none();
-        let release = StackRelease { adjusts, is_automatic, ..self.next_release(stack) };
+        let begun = self.take_batch(stack);
+        let mut release = StackRelease { adjusts, is_automatic, ..self.next_release(stack) };
+        if let Some(begun) = begun {
+            release.time = begun.time;
+            release.adjusts &= begun.adjusts;
+        }
         self.push_change(stack, release);
+    }
+
+    /// Removes the last release if the batch of the present call has begun it.
+    pub(super) fn take_batch(&mut self, stack: &str) -> Option<StackRelease> {
+        let note = self.note().filter(|note| !note.batch.is_empty())?;
+        let last = self.stack_history(stack).pop()?;
+        let is_deployment = self.stack_changes.get(stack)?.last() != Some(last);
+        if is_deployment || last.failed || last.batch != note.batch || last.actor != note.actor {
+            return None;
+        }
+        Arc::make_mut(self.stack_changes.get_mut(stack)?).pop()
     }
 
     /// Returns whether an update of the current release has stopped at a failure.

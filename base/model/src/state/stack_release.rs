@@ -54,6 +54,7 @@ impl State {
             actor: actor.unwrap_or_default(),
             adjusts: false,
             is_automatic: false,
+            batch: self.note().map(|note| note.batch.clone()).unwrap_or_default(),
             networks: networks.map(|network| (network.id, network.spec.name.clone())).collect(),
             services,
         }
@@ -88,6 +89,7 @@ impl State {
         after_failure: bool,
         restores: Option<u64>,
     ) -> Applied {
+        self.take_batch(stack);
         // The rollback of its services has marked the release, which may have worked all the same.
         if after_failure || restores.is_some() {
             self.mark_current(stack, after_failure);

@@ -146,6 +146,11 @@ impl State {
                 seen.route_moves.insert_mut(route.clone(), Arc::clone(moving));
             }
         }
+        for (name, vacant) in &self.vacant_routes {
+            if grant.allows(Right::Read, vacant.stack.as_deref()) {
+                seen.vacant_routes.insert_mut(name.clone(), Arc::clone(vacant));
+            }
+        }
         seen
     }
 

@@ -281,7 +281,12 @@ fn tries() -> impl Strategy<Value = Try> {
         (0u8..12).prop_map(|id| Command::Forget { task: task(id) }),
         (0u8..12).prop_map(|id| Command::Explain {
             task: task(id),
-            stuck: Some(PendingReason { reason: "r".into(), hint: String::new(), since: Time(1) }),
+            stuck: Some(PendingReason {
+                reason: "r".into(),
+                hint: String::new(),
+                since: Time(1),
+                awaits_service: false
+            }),
         }),
     ];
     let externals = prop_oneof![
@@ -496,6 +501,7 @@ fn late_update_status_does_not_affect_the_next_update() {
     // The leader sees the first update completed, but its status arrives after the second update.
     let second = apply(4, update("3")).1;
     let status = UpdateStatus {
+        not_rolled_back: String::new(),
         state: UpdateState::Completed,
         completed: Some(Time(4)),
         ..first.update.clone().unwrap()

@@ -84,8 +84,9 @@ pub async fn update(call: &Call, name: &str) -> Reply {
     if new.name != old.name || new.template != old.template {
         return Err(Error::invalid("only updates to Labels are allowed, and in Weft to Data"));
     }
+    let batch = crate::batch::Batch::for_change(call, None).await;
     change!(
-        call,
+        batch,
         secrets.update(UpdateSecretRequest {
             kind: new.kind,
             secret: secret.id,
@@ -94,6 +95,7 @@ pub async fn update(call: &Call, name: &str) -> Reply {
             label_rm: old.labels.into_keys().filter(|key| !new.labels.contains_key(key)).collect(),
             label_add: new.labels,
             refuse_other_stack: true,
+            from_file: true,
         })
     )
     .await?;

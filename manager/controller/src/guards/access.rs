@@ -1,9 +1,6 @@
 //! A restriction stays, unless it is lifted on purpose.
 
-use weft_model::{
-    Rejected,
-    access::{self, Guard, Opening},
-};
+use weft_model::{Rejected, access};
 
 use super::{Change, Origin, Permission, Refusal};
 
@@ -16,12 +13,7 @@ pub(super) fn check(change: &Change<'_>) -> Result<(), Box<Refusal>> {
     }
     let is_written = change.consent.origin != Origin::History;
     let mut openings = access::openings(change.before, change.after);
-    // A new service loses the limits of its predecessor without a word in its file.
-    let is_lost = |opening: &Opening| {
-        opening.guard == Guard::Confinement
-            && change.before.service_named(&opening.service).is_none()
-    };
-    openings.retain(|opening| !is_written || !opening.is_stated || is_lost(opening));
+    openings.retain(|opening| !is_written || !opening.is_stated);
     let Some(first) = openings.first() else { return Ok(()) };
     let mut texts = Vec::from_iter(openings.iter().take(SHOWN).map(|it| it.text.clone()));
     texts.extend((openings.len() > SHOWN).then(|| format!("and {} more", openings.len() - SHOWN)));

@@ -42,8 +42,8 @@ fn check_certificate(change: &Change<'_>, of: &Service, route: &Route) -> Result
     let RouteTls::Secret(secret) = &route.tls else { return Ok(()) };
     let own = after.served_certificate(&route.host, &route.tls);
     let had_secret = matches!(before.routed_hosts().get(&*route.host), Some(RouteTls::Secret(_)));
-    let is_meant = |holder: &Service| match &consent.origin {
-        Origin::Written(together) => together.contains(&holder.spec.name),
+    let is_meant = |holder: &str| match &consent.origin {
+        Origin::Written(together) => together.contains(holder),
         Origin::History => true,
     };
     for (holder, other) in after.routes().filter(|(_, other)| other.host == route.host) {
@@ -54,21 +54,25 @@ fn check_certificate(change: &Change<'_>, of: &Service, route: &Route) -> Result
             RouteTls::Acme
                 if !had_secret
                     && before.route(&other.to_string()).is_ok()
-                    && !is_meant(holder)
+                    && !is_meant(holder.name)
                     && !consent.allows(Permission::ReplaceCertificates) =>
             {
                 "an ordered certificate".to_owned()
             }
             RouteTls::Secret(_) | RouteTls::Acme | RouteTls::Off => continue,
         };
+        let change = match holder.service {
+            Some(_) => format!(
+                "change it for the whole host: weft route create --replace --certificate {secret} \
+                 {other} {}:{}",
+                holder.name, other.port
+            ),
+            None => format!("remove that route: weft route rm {other}"),
+        };
         let rejected = Rejected::Forbidden {
             what: format!("route {route} cannot have the certificate in secret {secret}"),
             why: format!("a host has one certificate, and route {other} has {has}"),
-            hint: format!(
-                "leave the certificate out to share that one, or change it for the whole host: weft \
-                 route create --replace --certificate {secret} {other} {}:{}",
-                holder.spec.name, other.port
-            ),
+            hint: format!("leave the certificate out to share that one, or {change}"),
         };
         return Err(Refusal::of_service(&of.spec.name, rejected));
     }

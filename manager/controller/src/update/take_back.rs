@@ -50,21 +50,16 @@ pub(super) fn with_release(draft: &mut Draft, service: &Service, cause: &str) ->
     {
         return false;
     }
-    if let Some(stack) = stack::name(&service.spec.labels).filter(|_| !stayers.is_empty()) {
-        notices.push(format!("not rolled back: {}", stayers.join(", ")));
-        // No command undoes a job.
-        notices.extend(
-            can_return.then(|| format!("to return the whole release: weft stack rollback {stack}")),
-        );
+    let mut not_rolled_back = stayers.join(", ");
+    // No command undoes a job.
+    if let Some(stack) = stack::name(&service.spec.labels).filter(|_| can_return) {
+        not_rolled_back += &format!("; to return the whole release: weft stack rollback {stack}");
     }
     let notices = String::from_iter(notices.iter().map(|notice| format!("; {notice}")));
-    note(draft, service, format!("{ROLLING_BACK}: {cause}{notices}"));
+    note(draft, service, format!("{ROLLING_BACK}: {cause}{notices}"), &not_rolled_back);
     for (other, _) in &all[1..] {
-        note(
-            draft,
-            other,
-            format!("{ROLLING_BACK}: its release has failed in {}", service.spec.name),
-        );
+        let message = format!("{ROLLING_BACK}: its release has failed in {}", service.spec.name);
+        note(draft, other, message, "");
     }
     true
 }
@@ -82,7 +77,7 @@ pub(super) fn with_heir(draft: &mut Draft, heir: &Service, cause: &str) {
     }
     if draft.decide_together(|draft| of_release(draft, &others)) {
         let message = format!("{ROLLING_BACK}: its release has failed in {}", heir.spec.name);
-        others.iter().for_each(|(other, _)| note(draft, other, message.clone()));
+        others.iter().for_each(|(other, _)| note(draft, other, message.clone(), ""));
     }
 }
 
@@ -159,10 +154,12 @@ fn of_release(draft: &mut Draft, all: &[(Arc<Service>, ServiceSpec)]) -> Option<
 }
 
 /// Sets the message of a rollback that has just begun.
-fn note(draft: &mut Draft, service: &Service, message: String) {
+fn note(draft: &mut Draft, service: &Service, message: String, not_rolled_back: &str) {
+    let not_rolled_back =
+        if draft.state().has_latest_level() { not_rolled_back } else { "" }.to_owned();
     let next =
         draft.state().service(service.id).filter(|it| it.spec_version != service.spec_version);
     if let Some((status, next)) = next.and_then(|it| Some((it.update.clone()?, Arc::clone(it)))) {
-        set_status(draft, &next, UpdateStatus { message, ..status });
+        set_status(draft, &next, UpdateStatus { message, not_rolled_back, ..status });
     }
 }

@@ -78,6 +78,12 @@ fn objects(state: &State, stack: &str) -> Vec<(Command, StackChange)> {
     for (id, spec) in state.networks().map(|network| (network.id, &network.spec)) {
         add("network", &spec.name, id.to_string(), &spec.labels, Command::RemoveNetwork { id });
     }
+    for vacant in state.vacant_routes().filter(|it| it.stack.as_deref() == Some(stack)) {
+        let name = vacant.route.to_string();
+        let object =
+            StackChange { id: name.clone(), ..change(StackAction::Remove, "route", &name) };
+        all.push((Command::RemoveVacantRoute { name }, object));
+    }
     for kind in all.chunk_by_mut(|a, b| a.1.kind == b.1.kind) {
         kind.sort_by(|a, b| a.1.name.cmp(&b.1.name));
     }

@@ -231,7 +231,6 @@ fn choose<'a>(state: &'a State, stack: &str, number: u64) -> Result<&'a StackRel
             .filter(|it| !it.services.is_empty())
             .ok_or_else(|| missing(format!("release {number} is the removal of the stack")));
     }
-    let whole = all.clone();
     // An automatic rollback has not undone the whole release, and scaling is undone with the one before.
     all.retain(|release| !release.is_automatic);
     let first = all.iter().skip(1).rfind(|it| !it.adjusts).or(all.last());
@@ -262,50 +261,13 @@ fn choose<'a>(state: &'a State, stack: &str, number: u64) -> Result<&'a StackRel
             release.number < number
                 && !release.failed
                 && !release.services.is_empty()
-                && !is_removal(&whole, release)
                 && !release.services.iter().any(is_on_trial)
         })
     };
-    let chosen = repeated
+    repeated
         .and_then(|first| latest_before(first.number))
         .or_else(|| latest_before(origin))
-        .ok_or_else(|| missing("no earlier release has worked".to_owned()))?;
-    if may_be_halfway(state.stack_releases(stack), &whole, chosen) {
-        let text = format!(
-            "the services of {stack} were changed one by one, so the release before is ambiguous"
-        );
-        let hint =
-            format!("choose one of weft stack history {stack}: weft stack rollback {stack} NUMBER");
-        return Err(hinted(Code::FailedPrecondition, text, Some(&hint)));
-    }
-    Ok(chosen)
-}
-
-/// Returns whether a release only lacks services of the one before, as each step of a `down` does.
-fn is_removal(history: &[&StackRelease], release: &StackRelease) -> bool {
-    history.iter().rfind(|it| it.number < release.number).is_some_and(|before| {
-        release.services.len() < before.services.len()
-            && release.services.iter().all(|spec| before.services.contains(spec))
-    })
-}
-
-/// Returns whether a release lies between two changes of single services, as Docker's client sends them
-/// for one file.
-fn may_be_halfway(
-    deployments: &[StackRelease],
-    history: &[&StackRelease],
-    release: &StackRelease,
-) -> bool {
-    let changes = || history.iter().filter(|it| !it.adjusts);
-    let made_by = changes().rfind(|it| it.number <= release.number);
-    let ended_by = changes().find(|it| it.number > release.number);
-    let is_single = |it: &&&StackRelease| {
-        !it.is_automatic
-            && !is_removal(history, it)
-            && deployments.iter().all(|one| one.number != it.number)
-    };
-    made_by.filter(is_single).is_some()
-        && ended_by.filter(is_single).is_some_and(|it| it.services.len() > 1)
+        .ok_or_else(|| missing("no earlier release has worked".to_owned()))
 }
 
 /// Returns whether two releases are of the same files.

@@ -4,7 +4,7 @@ use tonic::Status;
 use weft_manager_controller::route_moves::{self, Fate};
 use weft_model::{
     Service,
-    spec::{PublishMode, Route},
+    spec::{PublishMode, Route, ServicePort, ServiceSpec},
 };
 
 use super::Draft;
@@ -24,12 +24,9 @@ impl Draft {
         fate: &dyn Fn(&Service) -> Fate,
     ) -> Result<(), Status> {
         let needs_room = |service: &Service| {
-            let mut ports = service.spec.ports.iter();
-            let is_taken =
-                |published| heirs.iter().any(|heir| heir.published_ports.contains(published));
             service.spec.container.writes_data()
                 || !service.spec.container.addresses.is_empty()
-                || ports.any(|port| port.mode == PublishMode::Host || is_taken(&port.published))
+                || service.spec.ports.iter().any(|port| port.mode == PublishMode::Host)
         };
         // Such a service is removed at once, because its successor cannot start beside it.
         let fate = |service: &Service| match fate(service) {
@@ -48,8 +45,15 @@ impl Draft {
         let state = self.state.clone();
         for service in state.publishing_services().filter(|it| state.is_leaving(&it.spec.name)) {
             let ends = |route: &Route| state.route_move(route).is_none();
-            if service.spec.routes.iter().any(ends) {
-                self.apply_silently(route_moves::without(service, &ends))?;
+            let is_taken = |port: &ServicePort| {
+                heirs.iter().any(|heir| heir.published_ports.contains(&port.published))
+            };
+            let mut spec = ServiceSpec::clone(&service.spec);
+            spec.routes.retain(|route| !ends(route));
+            // The published ports pass at once.
+            spec.ports.retain(|port| !is_taken(port));
+            if spec != *service.spec {
+                self.apply_silently(route_moves::supersede(service, spec))?;
             }
         }
         Ok(())

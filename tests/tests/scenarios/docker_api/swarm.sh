@@ -96,7 +96,7 @@ prints '*PASSWORD=hidden*' docker service inspect app_web
 docker service create --name job --mode replicated-job --replicas 2 --network host "$IMAGE" true
 prints '*2/2 completed*' docker service ls -f mode=replicated-job
 gives 1 '*GenericResources: not supported*' docker service create -d --generic-resource ssd=1 "$IMAGE"
-prints '*LogDriver.Name has no effect*' docker service update -d --log-driver gelf app_web
+gives 1 '*would send no logs*' docker service update -d --log-driver gelf app_web
 prints '*read as true*' "$WEFT" network create -d overlay -o encrypted=yes secure
 prints '*volume driver rexray*' docker service create -d --name far \
   --mount src=far,dst=/far,volume-driver=rexray,volume-opt=size=20,volume-label=weft.scope=node "$IMAGE"

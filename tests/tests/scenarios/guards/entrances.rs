@@ -50,7 +50,71 @@ struct Harm {
     on_purpose: &'static str,
 }
 
-const HARMS: [Harm; 5] = [
+const HARMS: [Harm; 9] = [
+    Harm {
+        name: "certificate",
+        before: |_| {},
+        by_hand: "for it in one other; do openssl req -x509 -newkey ed25519 -nodes -keyout - -subj /CN=x \
+                  -addext subjectAltName=DNS:certificate.test | weft secret create $it -; done
+                  weft service create -d --name holder $IMAGE sleep 1000
+                  weft route create -d --certificate one certificate.test/api holder:80",
+        after: |file| {
+            file["secrets"]["other"] = json!({ "external": true });
+            file["services"]["db"]["x-weft-routes"] =
+                json!([{ "name": "certificate.test", "port": 80, "certificate": "other" }]);
+        },
+        command: "route create -d --certificate other certificate.test certificate_db:80",
+        probe: "route ls | grep -c other || true",
+        refusal: "a host has one certificate",
+        lacking: &[Entrance::Docker],
+        on_purpose: "weft route create -d --replace --certificate other certificate.test/api holder:80",
+    },
+    Harm {
+        name: "rule",
+        before: |_| {},
+        by_hand: "weft service create -d --name rule_web $IMAGE sleep 1000",
+        after: |file| file["services"]["db"]["x-weft-accept"] = json!(["/web"]),
+        command: "service update -d --accept web rule_db",
+        probe: "service inspect rule_db | grep -c Accept || true",
+        refusal: "that service is named rule_web",
+        lacking: &[Entrance::Docker],
+        on_purpose: "weft service update -d --accept rule_web rule_db",
+    },
+    Harm {
+        name: "logs",
+        before: |_| {},
+        by_hand: "true",
+        after: |file| file["services"]["db"]["logging"] = json!({ "driver": "gelf" }),
+        command: "service update -d --log-driver gelf logs_db",
+        probe: "service inspect logs_db | grep -c LogDriver || true",
+        refusal: "would send no logs",
+        lacking: &[],
+        on_purpose: "weft service update -d --log-driver local logs_db",
+    },
+    Harm {
+        name: "used",
+        before: |_| {},
+        // The update pauses at its first task, and a rollback needs the secret.
+        by_hand: "weft service update -q --secret-rm used_key --args false used_db || true",
+        after: |file| {
+            file["services"]["db"]["secrets"] = json!([]);
+            file["services"]["db"]["command"] = json!(["false"]);
+            file["secrets"] = json!({});
+        },
+        command: "secret rm used_key",
+        probe: "secret ls -q -f name=used_key",
+        refusal: "is in use",
+        // A deployment leaves what is in use, and succeeds.
+        lacking: &[
+            Entrance::Plan,
+            Entrance::Stack,
+            Entrance::Compose,
+            Entrance::GrpcStack,
+            Entrance::GrpcService,
+            Entrance::Docker,
+        ],
+        on_purpose: "weft service rm used_db; weft secret rm used_key",
+    },
     Harm {
         name: "access",
         before: |file| route(file, json!({ "allow": ["192.0.2.0/24"] })),

@@ -10,7 +10,10 @@ use std::{
 use serde_json::{Value, json};
 use weft_tests::{Lab, Output, TIMEOUT, eventually};
 
-use crate::secrets::shell;
+use crate::{
+    docker_api::{CLIENTS, ScriptLab},
+    secrets::shell,
+};
 
 /// A service that runs `script` before it serves.
 fn service(lab: &Lab, version: u32, script: &str) -> Value {
@@ -72,7 +75,9 @@ fn the_others_return_with_a_failed_service_unless_they_write_data() {
     weft("service update -q --env-add A=1 s_worker").ok();
     assert_eq!(releases(), before + 1, "a change by hand is a release");
     weft("service update -q --env-add A=1 s_web").ok();
-    weft("stack rollback s").refused(1, &["ambiguous"]);
+    weft("stack rollback -q s").ok();
+    let variable = |task| shell(&lab, 1, &format!("weft exec s_{task}.1 sh -c 'echo $A'")).ok();
+    assert_eq!([variable("web"), variable("worker")], ["", "1"]);
     weft("stack rm s").warns(&["secret s_own stays"]);
     deploy(&lab, &file(1, "true")).refused(1, &["would overwrite secret s_own"]);
     assert!(releases() > before, "the history outlasts the stack");
@@ -120,6 +125,74 @@ fn a_route_stays_until_a_renamed_service_is_ready() {
 }
 
 #[test]
+fn dockers_client_makes_whole_releases_and_ends_no_route() {
+    let scripts = ScriptLab::new("docker-releases", 1, &[]);
+    let lab = &scripts.lab;
+    let archive = lab.image_archive("app:1");
+    let sh = |script: &str| {
+        let socket = lab.host(1).run_dir().join("docker.sock");
+        let docker =
+            format!("docker() {{ {CLIENTS}/docker -H unix://{} \"$@\"; }}", socket.display());
+        shell(lab, 1, &format!("{docker}; {script}"))
+    };
+    sh(&format!(
+        "weft cluster init --advertise-addr 10.99.0.1; weft load -i {}",
+        archive.display()
+    ))
+    .ok();
+    let deploy = |front: &str, version| {
+        let mut one = service(lab, version, "true");
+        one["image"] = json!("app:1");
+        write(lab, &json!({ "version": "3.9", "services": { front: one, "worker": one } }));
+        sh("docker stack deploy --prune -c compose.yml s").ok();
+        comes_to(lab, front, &version.to_string());
+        comes_to(lab, "worker", &version.to_string());
+    };
+    let visit = || sh("busybox wget -qO- --header 'Host: shop.test' http://10.99.0.1/passwd");
+    deploy("web", 1);
+    sh("weft route create -d --no-tls --allow 10.99.0.0/24 shop.test s_web:80").ok();
+    eventually("the site is up", TIMEOUT, || visit().text());
+    deploy("web", 2);
+    assert_eq!(sh("weft stack history -q s | xargs").ok(), "1 2 3");
+    sh("weft stack rollback -q s").ok();
+    comes_to(lab, "web", "1");
+    comes_to(lab, "worker", "1");
+
+    deploy("front", 3);
+    sh("weft route ls").prints(&["shop.test", "s_web:80 (allow) (removed)"]);
+    sh("weft top || true").prints(&["has no service: s_web was removed"]);
+    let answer = visit();
+    assert!(answer.stderr.contains("503"), "{answer}");
+    sh("weft route create -d --replace --no-tls shop.test s_front:80")
+        .refused(1, &["would open access"]);
+    deploy("web", 4);
+    eventually("the route returns to its service", TIMEOUT, || visit().text());
+
+    sh("docker stack rm s; weft route rm shop.test").ok();
+    assert_eq!(sh("weft route ls -q").ok(), "");
+}
+
+#[test]
+fn a_renamed_service_hands_its_port_over_and_keeps_its_route() {
+    let lab = Lab::cluster("renamed-port", 1, 0);
+    let file = |name: &str, script| {
+        let mut web = service(&lab, 1, script);
+        web["x-weft-routes"] = json!([{ "name": "shop.test", "port": 80, "tls": false }]);
+        web["ports"] = json!(["8080:80"]);
+        json!({ "services": { name: web } })
+    };
+    let visit =
+        || lab.host(1).sh("busybox wget -qO- --header 'Host: shop.test' http://10.99.0.1/passwd");
+    deploy(&lab, &file("web", "true")).ok();
+    deploy(&lab, &file("front", "exit 1")).refused(1, &["s_front"]);
+    eventually("the former service serves", TIMEOUT, || visit().text());
+    lab.host(1).cli("stack rollback -q s").ok();
+    eventually("the port returns", TIMEOUT, || {
+        lab.host(1).sh("busybox wget -qO- http://10.99.0.1:8080/passwd").text()
+    });
+}
+
+#[test]
 fn a_job_waits_for_its_database_and_scale_ships_nothing() {
     let lab = Lab::cluster("job-waits", 1, 0);
     let file = |version: u32| {
@@ -141,13 +214,30 @@ fn a_job_waits_for_its_database_and_scale_ships_nothing() {
     shell(&lab, 1, "weft compose scale web=2").ok();
     assert_eq!(shell(&lab, 1, "weft exec s_web.2 sh -c 'echo $VERSION'").ok(), "2");
 
-    // As a backup tool does through Docker's socket. The program exits with 0, and so stays down.
-    let idle = json!({ "image": lab.image(), "command": ["sh", "-c", "trap 'exit 0' TERM; sleep 1000 & wait"] });
+    let releases = || lab.host(1).cli("stack history -q s").ok().lines().count();
+    let before = releases();
+    shell(&lab, 1, "weft compose down").ok();
+    assert_eq!(releases(), before + 1, "the steps of a down are one release");
+
+    // As a backup tool does through Docker's socket.
+    let idle = json!({
+        "image": lab.image(), "restart": "always", "command": ["sh", "-c", "trap 'exit 3' TERM; sleep 1000 & wait"],
+    });
     write(&lab, &json!({ "name": "t", "services": { "idle": idle } }));
     shell(&lab, 1, "weft compose up -q; weft exec t_idle.1 touch /kept").ok();
     let id = || shell(&lab, 1, "weft ps -q -f name=t_idle").text();
-    for script in ["weft stop $id; weft start $id", "weft restart $id"] {
+    for script in ["weft start $id", "weft restart $id"] {
         let before = id().expect("the task runs");
+        if script == "weft start $id" {
+            shell(&lab, 1, &format!("weft stop {before}")).ok();
+            let tasks = || lab.host(1).cli("service ps --format {{.CurrentState}} t_idle").ok();
+            eventually("the managers know of the stop", TIMEOUT, || {
+                tasks().contains("Failed").then_some(()).ok_or_else(tasks)
+            });
+            // A successor is created in the step that follows the report.
+            shell(&lab, 1, "weft service create -q --name later $IMAGE sleep 1000").ok();
+            assert_eq!(tasks().lines().count(), 1, "the task stays down");
+        }
         shell(&lab, 1, &format!("id={before}; {script}")).ok();
         eventually(script, TIMEOUT, || {
             id().and_then(|now| (!now.is_empty() && now != before).then_some(()).ok_or(now))

@@ -6,6 +6,7 @@ use crate::error::CliError;
 
 /// Unsupported flags by command. If Weft does define a flag listed here, clap accepts it first.
 const FLAGS: &[(&str, &str)] = &[
+    ("cluster ca", "external-ca"),
     ("cluster init", "dispatcher-heartbeat external-ca max-snapshots snapshot-interval"),
     ("cluster update", "dispatcher-heartbeat external-ca max-snapshots snapshot-interval"),
     ("daemon", "default-gateway default-gateway-v6 fixed-cidr-v6 ip-masq ip6tables iptables ipv6"),

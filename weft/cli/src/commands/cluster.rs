@@ -308,9 +308,6 @@ async fn revoke(client: &Client, certificate: &str, context: &mut Context<'_>) -
     for serial in &answer.serials {
         context.line(serial)?;
     }
-    for warning in &answer.warnings {
-        super::notices::warn(warning, context)?;
-    }
     Ok(())
 }
 

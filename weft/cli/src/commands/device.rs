@@ -59,8 +59,12 @@ async fn ls(client: &Client, args: &ListArgs, context: &mut Context<'_>) -> Resu
 async fn remove(client: &Client, name: &str) -> Result<String> {
     let what = what("device rm", name);
     let request = v1::RemoveDeviceRequest { device: name.to_owned(), request_id: request_id() };
-    let id = call!(client, &what, devices.remove(request))?.id;
-    let Some(left) = wait(client, &what, &id, |_| false).await? else { return Ok(name.to_owned()) };
+    let removed = call!(client, &what, devices.remove(request))?;
+    let mut left = None;
+    for id in [removed.id].iter().chain(&removed.former_ids) {
+        left = left.or(wait(client, &what, id, |_| false).await?);
+    }
+    let Some(left) = left else { return Ok(name.to_owned()) };
     let node = left.spec.unwrap_or_default().gateway;
     let why = format!("{node} has not confirmed the removal, so the device may still have access");
     let hint = format!("the removal completes when the daemon of {node} reaches the managers");

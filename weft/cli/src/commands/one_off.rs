@@ -69,7 +69,11 @@ pub(super) async fn run(
         // If this fails, the leader removes the job a little later.
         let _ = client
             .services()
-            .remove(v1::RemoveServiceRequest { service: job, request_id: request_id() })
+            .remove(v1::RemoveServiceRequest {
+                service: job,
+                keep_routes: false,
+                request_id: request_id(),
+            })
             .await;
         code
     };

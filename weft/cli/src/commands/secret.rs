@@ -157,6 +157,7 @@ impl Secrets<'_> {
             label_add: args.label_add.into_iter().collect(),
             label_rm: args.label_rm,
             refuse_other_stack: false,
+            from_file: false,
             request_id: request_id(),
         };
         let mut users =

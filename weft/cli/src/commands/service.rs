@@ -503,6 +503,10 @@ async fn rollback(
 }
 
 async fn remove(client: &Client, name: &str) -> Result<Vec<String>> {
-    let request = v1::RemoveServiceRequest { service: name.to_owned(), request_id: request_id() };
+    let request = v1::RemoveServiceRequest {
+        service: name.to_owned(),
+        keep_routes: false,
+        request_id: request_id(),
+    };
     Ok(call!(client, &what("service rm", name), services.remove(request))?.notices)
 }

@@ -29,9 +29,8 @@ pub(super) fn add(node: &Node, daemon: &mut Daemon) {
                 ..entry(problem)
             }),
             ("route", "certificate") => {
-                let service = state
-                    .route(&problem.subject.name)
-                    .map(|(service, _)| service.spec.name.clone());
+                let service =
+                    state.route(&problem.subject.name).map(|(service, _)| service.name.to_owned());
                 daemon
                     .routes
                     .push(AilingService { name: service.unwrap_or_default(), ..entry(problem) });

@@ -33,9 +33,9 @@ impl TaskOutcome {
         Self { message: "stopped for a backup", exit_code: self.exit_code, ..Self::shutdown() }
     }
 
-    /// The restart policy applies as in Docker, but exit code 0 does not mean that the work is done.
+    /// Marks the end of a wanted task. Its exit code only tells how it reacts to the stop signal.
     pub(super) fn stopped_on_node(self) -> Self {
-        if self.state != TaskState::Complete {
+        if self.state == TaskState::Shutdown {
             return self;
         }
         Self { message: TaskStatus::STOPPED_ON_NODE, ..self }

@@ -80,8 +80,6 @@ pub(super) async fn run(
             let embedded = driver.context.runtime.embedded();
             if embedded.is_some_and(|it| it.was_interrupted(&driver.id)) {
                 end = end.stopped_for_backup();
-            } else if embedded.is_some_and(|it| it.was_asked_to_stop(&driver.id)) {
-                end = end.stopped_on_node();
             }
             owner.end(end).await;
         }
@@ -319,7 +317,12 @@ impl TaskOwner<'_> {
 
     fn outcome(&mut self, exit: &Exit) -> TaskOutcome {
         let memory = Some(self.task.container.limits.memory).filter(|bytes| *bytes > 0);
-        TaskOutcome::of(exit, self.is_wanted(), memory)
+        let end = TaskOutcome::of(exit, self.is_wanted(), memory);
+        let embedded = self.driver.context.runtime.embedded();
+        match embedded.is_some_and(|it| it.was_asked_to_stop(&self.driver.id)) {
+            true => end.stopped_on_node(),
+            false => end,
+        }
     }
 
     /// Returns whether the newest assignment of the task has a property.

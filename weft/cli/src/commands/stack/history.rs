@@ -100,6 +100,8 @@ pub(super) async fn rollback(
     };
     let allowed = &guards::for_rollback(client, args.restrictions);
     let answer = call!(allowed, &what, stacks.rollback(request))?;
+    // A later service may lose a port or route, and is no part of the release.
+    let restored = Vec::from_iter(answer.changes.iter().map(|change| change.id.clone()));
     // The answer to a retry is empty.
     if answer.release > 0 {
         context.line(&format!("Release {} of {stack}", answer.release))?;
@@ -111,8 +113,11 @@ pub(super) async fn rollback(
     }
     let targets = services_of(client, &what, stack).await?.into_iter().filter_map(|service| {
         let old = before.iter().find(|it| it.id == service.id);
-        old.is_none_or(|old| old.spec != service.spec)
-            .then(|| Target::new(service, old, Goal::Rollback))
+        let is_restored = match answer.release {
+            0 => old.is_none_or(|old| old.spec != service.spec),
+            _ => restored.contains(&service.id),
+        };
+        is_restored.then(|| Target::new(service, old, Goal::Rollback))
     });
     converge::wait(client, targets.collect(), args.wait.quiet, context).await
 }

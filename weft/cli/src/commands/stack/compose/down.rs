@@ -163,6 +163,7 @@ async fn carry_out(
             )?;
         }
     }
+    let client = &client.in_new_batch();
     adopt(client, plan).await?;
     for (position, step) in plan.steps.iter().enumerate() {
         if plan.ends_project && position + 1 == plan.steps.len() {
