@@ -5,8 +5,6 @@ use std::{collections::BTreeSet, time::Duration};
 use tokio::time::Instant;
 use weft_client::Client;
 
-use crate::Call;
-
 /// Time without a change that ends a batch. Other clients keep their connection for days.
 const PAUSE: Duration = Duration::from_secs(60);
 
@@ -18,15 +16,14 @@ pub(crate) struct Batch {
 }
 
 impl Batch {
-    /// Returns the batch for a change of a service, or of a secret. No batch changes a service twice.
-    pub(crate) async fn for_change(call: &Call, service: Option<&str>) -> Self {
-        let mut open = call.connection.batch.lock().await;
+    /// Continues the `open` batch, or begins another. No batch changes a service twice.
+    pub(crate) fn next(open: &mut Option<Self>, client: &Client, service: Option<&str>) -> Self {
         open.take_if(|batch| {
             batch.last_change.elapsed() > PAUSE
                 || service.is_some_and(|name| batch.services.contains(name))
         });
         let batch = open.get_or_insert_with(|| Self {
-            client: call.client().in_new_batch(),
+            client: client.in_new_batch(),
             services: BTreeSet::new(),
             last_change: Instant::now(),
         });

@@ -16,6 +16,7 @@ use weft_docker_types::{
 use weft_proto::convert::environment::Environment;
 
 use crate::{
+    batch::Batch,
     error::{Error, Result},
     execs::Execs,
     query::{self, Query},
@@ -59,6 +60,11 @@ impl Call {
 
     pub fn client(&self) -> &Client {
         &self.connection.client
+    }
+
+    /// Returns the batch for a change of a service, or of a secret.
+    pub(crate) async fn batch(&self, service: Option<&str>) -> Batch {
+        Batch::next(&mut *self.connection.batch.lock().await, self.client(), service)
     }
 
     pub fn is_read_only(&self) -> bool {
@@ -143,5 +149,5 @@ pub struct Connection {
     /// The names of the services that the client has sent, by their stacks. `docker stack deploy` sends
     /// those of one file on one connection.
     pub(crate) deployed: Mutex<std::collections::BTreeMap<String, Vec<String>>>,
-    pub(crate) batch: Mutex<Option<crate::batch::Batch>>,
+    pub(crate) batch: Mutex<Option<Batch>>,
 }

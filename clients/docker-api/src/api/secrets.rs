@@ -84,7 +84,7 @@ pub async fn update(call: &Call, name: &str) -> Reply {
     if new.name != old.name || new.template != old.template {
         return Err(Error::invalid("only updates to Labels are allowed, and in Weft to Data"));
     }
-    let batch = crate::batch::Batch::for_change(call, None).await;
+    let batch = call.batch(None).await;
     change!(
         batch,
         secrets.update(UpdateSecretRequest {

@@ -13,7 +13,7 @@ use weft_proto::{
     well_known::FieldMask,
 };
 
-use crate::{Call, Error, Reply, Result, batch::Batch, reply};
+use crate::{Call, Error, Reply, Result, reply};
 
 objects! {
     /// The answer to a request that creates or updates a service.
@@ -97,7 +97,7 @@ pub async fn create(call: &Call) -> Reply {
     let mut spec = v1::ServiceSpec { name, ..Default::default() };
     let (_, mut warnings) = apply(call, &mut spec).await?;
     let deployed_with = deployed_with(call, &spec).await;
-    let batch = Batch::for_change(call, Some(&spec.name)).await;
+    let batch = call.batch(Some(&spec.name)).await;
     let spec = Some(spec);
     let answer =
         rpc!(batch, services.create(CreateServiceRequest { spec, deployed_with, request_id }))
@@ -134,7 +134,7 @@ pub async fn update(call: &Call, name: &str) -> Reply {
     let is_tag = spec.container.iter().all(|container| !container.image.contains('@'));
     let policy = if force && is_tag { LookupPolicy::Always } else { LookupPolicy::Unspecified };
     let lookup = Some(v1::ImageLookup { policy: policy.into(), ..Default::default() });
-    let batch = Batch::for_change(call, Some(&spec.name)).await;
+    let batch = call.batch(Some(&spec.name)).await;
     let (spec, update_mask) = (Some(spec), Some(FieldMask { paths: vec!["*".into()] }));
     let answer = change!(
         batch,
@@ -159,7 +159,7 @@ pub async fn update(call: &Call, name: &str) -> Reply {
 
 pub async fn remove(call: &Call, name: &str) -> Reply {
     let service = name.to_owned();
-    let batch = Batch::for_change(call, Some(name)).await;
+    let batch = call.batch(Some(name)).await;
     // Docker's clients know no routes, and so cannot mean to end one.
     change!(batch, services.remove(RemoveServiceRequest { service, keep_routes: true })).await?;
     reply::ok()
