@@ -25,7 +25,7 @@ for entry in $(printf '%s\n' "$bound" "$all" | sort -u); do
   node=${node%|*}
   if [ "$driver" != local ]; then
     echo "warning: volume $volume of the driver $driver is not saved" >&2
-  elif printf '%s\n' "$bound" | grep -qxF "$entry"; then
+  elif [ "$(printf '%s\n' "$bound" | awk -F'|' -v name="$volume" '$3 == name')" = "$entry" ]; then
     weft volume backup --quiet -o "$new/volumes/$volume.tar.zst" "$volume" || failed="$failed $volume"
   elif printf '%s\n' "$volume" | grep -qxE '[0-9a-f]{64}'; then
     # A volume without a name ends with its container.

@@ -93,6 +93,6 @@ pub fn status_of(refusal: &Refusal) -> Status {
         Some(Permission::OpenAccess) => with_reason(status, Reason::OpensAccess),
         Some(Permission::OverwriteSecrets) => with_reason(status, Reason::OverwritesSecret),
         Some(Permission::UnpinnedImages) => with_reason(status, Reason::ImageUnavailable),
-        Some(Permission::ReplaceCertificates) | None => status,
+        Some(Permission::ReplaceCertificates | Permission::ShareVolumes) | None => status,
     }
 }

@@ -88,10 +88,12 @@ pub fn cluster_changed(before: &State, after: &State) {
         }
     }
     for Pair { old, new } in before.changed_bindings(after) {
-        // The stages of a binding are of no interest.
-        let is_same = old.zip(new).is_some_and(|(old, new)| old.node == new.node);
-        for (action, binding) in [("unbind", old), ("bind", new)] {
-            let Some(binding) = binding.filter(|_| !is_same) else { continue };
+        for (action, binding, other) in [("unbind", old, after), ("bind", new, before)] {
+            // The stages and claims of a binding are of no interest.
+            let is_news = |it: &&std::sync::Arc<weft_model::object::VolumeBinding>| {
+                !it.is_path() && other.binding_on(&it.name, it.node).is_none()
+            };
+            let Some(binding) = binding.filter(is_news) else { continue };
             let attributes = [("name", binding.name.as_str()), ("node", &binding.hostname)];
             publish_in(SWARM, "volume", action, binding.name.clone(), &attributes);
         }

@@ -12,6 +12,7 @@ use crate::{
     spec::{
         Mount, ServiceSpec,
         guard::{self, some_of},
+        rules::{NetworkRules, Rule},
     },
     stack,
 };
@@ -96,11 +97,41 @@ fn predecessors<'a>(
     all
 }
 
+/// Adds to the `present` rules those of `other` that name a service which its stack has lost, or is
+/// losing. Such a rule has ended with that service, and its return with it opens nothing.
+fn with_rules_of_removed(
+    state: &State,
+    present: &ServiceSpec,
+    other: &ServiceSpec,
+) -> NetworkRules {
+    let mut rules = present.rules.clone();
+    let Some(accept) = &mut rules.accept else { return rules };
+    let history = state.stack_history(stack::name(&present.labels).unwrap_or_default());
+    let has_ended = |rule: &&Rule| {
+        history.iter().any(|release| {
+            let had_rule = release.service(&present.name).and_then(|it| it.rules.accept.as_ref());
+            had_rule.is_some_and(|list| list.contains(rule))
+                && release.services.iter().any(|peer| {
+                    rule.names_only(&peer.name)
+                        && (state.service_named(&peer.name).is_none()
+                            || state.is_leaving(&peer.name))
+                })
+        })
+    };
+    accept.extend(other.rules.accept.iter().flatten().filter(has_ended).cloned());
+    rules
+}
+
 /// Gives an earlier spec the rules and route restrictions of the `present` one, where it allows more.
 /// Returns warnings about the rules that its program may miss.
-pub fn keep_restrictions(earlier: &mut ServiceSpec, present: &ServiceSpec) -> Vec<String> {
-    let withheld = wider(&present.rules, &earlier.rules);
-    guard::keep(&mut earlier.rules, &present.rules);
+pub fn keep_restrictions(
+    state: &State,
+    earlier: &mut ServiceSpec,
+    present: &ServiceSpec,
+) -> Vec<String> {
+    let allowed = with_rules_of_removed(state, present, earlier);
+    let withheld = wider(&allowed, &earlier.rules);
+    guard::keep(&mut earlier.rules, &allowed);
     keep_route_restrictions(earlier, present);
     withheld
         .into_iter()

@@ -486,7 +486,11 @@ impl State {
                 data_path: own.description.data_path,
                 number: own.number,
                 tunnel: tunnel.map(|tunnel| TunnelItem { generations: tunnel.generations() }),
-                volumes: self.bindings_to(node).map(|it| (it.name.clone(), it.mark)).collect(),
+                volumes: self
+                    .bindings_to(node)
+                    .filter(|it| !it.is_path())
+                    .map(|it| (it.name.clone(), it.mark))
+                    .collect(),
                 copies: self.copies_on(own),
                 relaying: self.relaying_item(own, &peers),
                 sites: self.sites(own),

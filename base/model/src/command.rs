@@ -423,15 +423,20 @@ pub enum Command {
     RemoveSecret {
         id: SecretId,
     },
+    /// Replaces the volume of this name that has the mark's ID or the node, if there is one.
     BindVolume {
         name: String,
         node: NodeId,
         mark: VolumeMark,
         /// See [`crate::object::VolumeBinding::markers`].
         markers: BTreeSet<TaskId>,
+        #[serde(default, skip_serializing_if = "crate::schema::is_default")]
+        claims: BTreeSet<crate::object::Claim>,
     },
     UnbindVolume {
         name: String,
+        #[serde(default, skip_serializing_if = "crate::schema::is_default")]
+        id: crate::object::VolumeId,
         /// Nodes whose copies of the volume are given up.
         forget: BTreeSet<NodeId>,
     },
@@ -721,6 +726,12 @@ pub enum Command {
 }
 
 impl Command {
+    /// Returns the command that stores a volume as it is.
+    pub fn bind(volume: crate::object::VolumeBinding) -> Self {
+        let crate::object::VolumeBinding { name, node, mark, markers, claims, .. } = volume;
+        Self::BindVolume { name, node, mark, markers, claims }
+    }
+
     /// Returns whether the command changes only services, tasks and their addresses.
     pub fn is_workload(&self) -> bool {
         matches!(

@@ -15,6 +15,7 @@ mod route_move;
 mod runs;
 mod service;
 mod stack_release;
+mod stamp;
 mod vacant_route;
 mod volume;
 mod volume_move;
@@ -36,8 +37,9 @@ pub use route_move::{Rejection, RouteMove};
 pub use runs::{JobResult, JobRun, JobRuns, SkipReason};
 pub use service::{Cause, Drain, Service, Slot, Task, TaskStatus, UpdateState, UpdateStatus};
 pub use stack_release::StackRelease;
+pub use stamp::{CopyStatus, Stamp, StampError, VolumeId, VolumeMark, VolumeStage};
 pub use vacant_route::VacantRoute;
-pub use volume::{CopyStatus, NodeVolumes, VolumeBinding, VolumeMark, VolumeStage};
+pub use volume::{Claim, NodeVolumes, VolumeBinding};
 pub use volume_move::{MoveProgress, MoveSpec, MoveStage, VolumeMove, check_room};
 
 use crate::time::Time;

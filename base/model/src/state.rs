@@ -122,6 +122,7 @@ pub struct State {
     host_certificates: Map<String, HostCertificate>,
     #[serde(default, skip_serializing_if = "is_default")]
     acme_key: Option<SecretData>,
+    /// By `NAME@ID`, or by the name if the ID is unknown.
     #[serde(default, skip_serializing_if = "is_default")]
     bindings: Map<String, VolumeBinding>,
     /// The nodes whose copy of a volume attracts no tasks.
@@ -330,11 +331,11 @@ impl State {
                 self.update_secret(*id, *expect, labels, data.as_ref(), services)
             }
             Command::RemoveSecret { id } => self.remove_secret(*id),
-            Command::BindVolume { name, node, mark, markers } => {
-                self.bind_volume(name, *node, *mark, markers)
+            Command::BindVolume { name, node, mark, markers, claims } => {
+                self.bind_volume(name, *node, *mark, markers, claims)
             }
             Command::BindHost { service, binding } => Ok(self.bind_host(service, binding.as_ref())),
-            Command::UnbindVolume { name, forget } => Ok(self.unbind_volume(name, forget)),
+            Command::UnbindVolume { name, id, forget } => Ok(self.unbind_volume(name, *id, forget)),
             Command::StartMove { id, spec } => self.start_move(*id, spec),
             Command::AdvanceMove { id, stage } => self.advance_move(*id, *stage),
             Command::NoteMove { id, progress } => self.note_move(*id, *progress),

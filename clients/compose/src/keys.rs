@@ -180,6 +180,7 @@ const MOUNT: Shape = Object(&[
 const BIND: Shape = Object(&[
     ("propagation", Text),
     ("create_host_path", Boolean),
+    ("x-weft-scope", Choice("cluster node")),
     ("selinux recursive", UNSUPPORTED),
 ]);
 const VOLUME_USE: Shape = Object(&[

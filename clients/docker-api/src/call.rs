@@ -67,6 +67,16 @@ impl Call {
         Batch::next(&mut *self.connection.batch.lock().await, self.client(), service)
     }
 
+    /// Returns whether a list is asked for the objects of one stack.
+    pub(crate) fn filters_by_stack(&self) -> Result<bool> {
+        let prefix = format!("{}=", weft_model::stack::NAMESPACE);
+        Ok(self
+            .query
+            .filters()?
+            .iter()
+            .any(|(key, value)| key == "label" && value.starts_with(&prefix)))
+    }
+
     pub fn is_read_only(&self) -> bool {
         self.connection.access == Access::Read
     }
@@ -140,6 +150,21 @@ pub enum Access {
     Read,
 }
 
+/// The kinds of a stack's objects that a connection has listed.
+#[derive(Default)]
+pub(crate) struct Listed {
+    pub services: bool,
+    pub networks: bool,
+}
+
+impl Listed {
+    /// Returns whether a removal leaves the rest of the stack. The request does not tell, but
+    /// `docker stack rm` lists all kinds first, and `docker stack deploy --prune` only the services.
+    pub(crate) fn is_for_prune(&self) -> bool {
+        self.services && !self.networks
+    }
+}
+
 /// State that the requests of a connection share.
 pub struct Connection {
     pub client: Arc<Client>,
@@ -149,5 +174,6 @@ pub struct Connection {
     /// The names of the services that the client has sent, by their stacks. `docker stack deploy` sends
     /// those of one file on one connection.
     pub(crate) deployed: Mutex<std::collections::BTreeMap<String, Vec<String>>>,
+    pub(crate) listed: Mutex<Listed>,
     pub(crate) batch: Mutex<Option<Batch>>,
 }

@@ -66,6 +66,7 @@ pub async fn serve(listener: UnixListener, api: PathBuf, access: Access) {
             execs,
             permit,
             deployed: Default::default(),
+            listed: Default::default(),
             batch: Default::default(),
         };
         connections.spawn(serve_connection(socket, Arc::new(connection)));

@@ -45,7 +45,7 @@ impl Converter<'_> {
         if let Some(scope) = options.parse_key(SCOPE, values::mount::scope)? {
             mount.volume_scope = scope;
         }
-        if kind == "volume" && node.flag(SHARED) {
+        if kind != "tmpfs" && node.flag(SHARED) {
             mount.volume_labels.insert(SHARED_LABEL.to_owned(), true.to_string());
         }
         let copies = mount.volume_labels.iter().chain(&mount.volume_options);

@@ -146,7 +146,8 @@ fn occupies(
 ) -> bool {
     let is_rival = |task: &Task| task.is_live() && (task.service, task.slot) != (service.id, slot);
     let returns = |(slot, usage): (Slot, volumes::Use)| {
-        state.binding(&usage.name).is_some_and(|binding| binding.node == node)
+        volumes::claims::volume_of(state, other, slot, &usage)
+            .is_some_and(|binding| binding.node == node)
             && state.tasks_of(other.id).any(|task| task.slot == slot && is_rival(task))
     };
     open_tasks(state, other, node).any(|task| is_rival(task))

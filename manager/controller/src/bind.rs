@@ -3,38 +3,71 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use weft_model::{
-    Command, Desired, NodeId, Service, State, Task, TaskId,
-    object::{MoveStage, VolumeBinding, VolumeMark, VolumeStage},
+    Command, Desired, Node, NodeId, Service, State, Task, TaskId,
+    object::{Meta, MoveStage, VolumeBinding, VolumeMark, VolumeStage},
 };
 
-use crate::volumes::sharing::is_one_of_several;
 use crate::volumes::{
-    Use, all_uses, forks, has_started, needs_binding, used_by_any_on, used_on, uses,
+    Use,
+    claims::{self, Place},
+    forks, has_started, uses,
 };
 use crate::{draft::Draft, slots};
 
-/// Binds the volumes of a task to the node that it is about to be assigned to.
+/// Binds the volumes of a task to the node that it is about to be assigned to, and records its claims.
 pub(crate) fn bind(draft: &mut Draft, task: &Task, node: NodeId) {
     let Some(service) = draft.state().service(task.service).cloned() else { return };
     for usage in uses(draft.state(), &service, &task.container, task.slot) {
         let state = draft.state();
-        let (mark, mut markers) = match state.binding(&usage.name) {
-            Some(binding) if binding.node == node && binding.mark.stage != VolumeStage::Marked => {
-                (binding.mark, binding.markers.clone())
-            }
-            // While tasks use copies on other nodes, a binding would take those from them.
-            None if needs_binding(state, &service, &usage)
-                && !is_one_of_several(state, &usage.name, node)
-                && used_by_any_on(state, &usage.name).iter().all(|other| *other == node) =>
-            {
-                (state.new_mark(&usage.name, VolumeStage::Reserved), BTreeSet::new())
-            }
-            Some(_) | None => continue,
+        let place = claims::resolve(state, &service, task.slot, &usage);
+        // A slot that fails over from a share may come to a node on which the path is a directory.
+        let takes = match place {
+            Place::Volume(volume) => volume.node == node,
+            Place::New | Place::Last(_) | Place::Unbound if usage.is_path() => usage.is_sole,
+            Place::New | Place::Last(_) => true,
+            Place::Unbound | Place::Undecided(_) => false,
         };
-        markers.retain(|marker| state.task(*marker).is_some());
-        markers.insert(task.id);
-        draft.decide(Command::BindVolume { name: usage.name, node, mark, markers });
+        let Some(mut volume) = with_claim(state, &service, task, &usage, node).filter(|_| takes)
+        else {
+            continue;
+        };
+        if volume.mark.stage != VolumeStage::Marked {
+            volume.markers.retain(|marker| state.task(*marker).is_some());
+            volume.markers.insert(task.id);
+        }
+        if state.binding_on(&usage.name, node).is_none_or(|known| **known != volume) {
+            draft.decide(Command::bind(volume));
+        }
     }
+}
+
+/// Returns the volume of a name on a node with the claim of a task's slot; a reserved one if it has none.
+fn with_claim(
+    state: &State,
+    service: &Service,
+    task: &Task,
+    usage: &Use,
+    node: NodeId,
+) -> Option<VolumeBinding> {
+    let name = &usage.name;
+    // Nodes of the previous release know one volume for each name, and no directories.
+    let is_understood = state.has_latest_level() || !(usage.is_path() || state.is_bound(name));
+    let mut volume = match state.binding_on(name, node) {
+        Some(known) => VolumeBinding::clone(known),
+        None if !is_understood || claims::holds_nothing(state, name, node) => return None,
+        None => VolumeBinding {
+            name: name.clone(),
+            meta: Meta::new(state.now()),
+            node,
+            hostname: state.node(node)?.description.hostname.clone(),
+            machine: String::new(),
+            mark: state.new_mark(name, VolumeStage::Reserved),
+            markers: BTreeSet::new(),
+            claims: BTreeSet::new(),
+        },
+    };
+    volume.claims.extend(claims::of_slot(state, service, task.slot));
+    Some(volume)
 }
 
 /// Updates the bindings from what the nodes have reported, and binds the volumes that are in use
@@ -50,6 +83,7 @@ pub(crate) fn run(draft: &mut Draft) {
     if draft.scope.is_none() {
         follow_rejoined_nodes(draft);
         catch_up(draft);
+        give_ids(draft);
     }
     let mut services = draft.services();
     services.retain(|service| !service.spec.container.mounts.is_empty());
@@ -61,9 +95,9 @@ pub(crate) fn run(draft: &mut Draft) {
 
 /// Returns whether the node has reported that the volume's files are not on its disk.
 fn is_mounted(state: &State, binding: &VolumeBinding) -> bool {
-    state
-        .node(binding.node)
-        .is_some_and(|it| it.description.volumes.mounted.contains_key(&binding.name))
+    let node = state.node(binding.node);
+    node.is_some_and(|it| it.description.volumes.mounted.contains_key(&binding.name))
+        || claims::holds_nothing(state, &binding.name, binding.node)
 }
 
 fn settle(draft: &mut Draft, binding: &VolumeBinding) {
@@ -74,17 +108,22 @@ fn settle(draft: &mut Draft, binding: &VolumeBinding) {
     let may_start = markers
         .iter()
         .any(|task| !(task.status.state.is_final() || (task.held && slots::is_away(state, task))));
+    let unbind = Command::UnbindVolume { name, id: binding.mark.id, forget: BTreeSet::new() };
     if is_mounted(state, binding) {
-        draft.decide(Command::UnbindVolume { name, forget: BTreeSet::new() });
+        draft.decide(unbind);
     } else if markers.iter().any(|task| has_started(task)) {
         let mark = VolumeMark { stage: VolumeStage::Marked, ..binding.mark };
-        draft.decide(Command::BindVolume { name, node, mark, markers: BTreeSet::new() });
+        draft.decide(Command::bind(VolumeBinding {
+            mark,
+            markers: BTreeSet::new(),
+            ..binding.clone()
+        }));
     } else if binding.mark.stage == VolumeStage::Reserved && !may_start {
         // A node that returns must not start them beside their successors.
         for task in markers.iter().filter(|task| task.is_live()) {
             draft.decide(Command::Stop { task: task.id, desired: Desired::Shutdown });
         }
-        draft.decide(Command::UnbindVolume { name, forget: BTreeSet::new() });
+        draft.decide(unbind);
     }
 }
 
@@ -93,13 +132,44 @@ fn settle(draft: &mut Draft, binding: &VolumeBinding) {
 fn follow_rejoined_nodes(draft: &mut Draft) {
     let state = draft.state().clone();
     for binding in state.bindings().filter(|binding| state.node(binding.node).is_none()) {
-        let (name, mark) = (binding.name.clone(), binding.mark);
-        let having =
-            state.nodes().map(|node| (node.id, node.description.volumes.generation(&name)));
-        let having: Vec<_> = having.filter(|(_, it)| *it == Some(mark.generation)).collect();
-        if let [(node, _)] = having[..] {
-            draft.decide(Command::BindVolume { name, node, mark, markers: BTreeSet::new() });
+        let has_it = |node: &&Arc<Node>| match binding.is_path() {
+            true => !binding.machine.is_empty() && node.description.machine == binding.machine,
+            false => {
+                node.description.volumes.generation(&binding.name) == Some(binding.mark.generation)
+                    && state.may_be_copy_of(binding, node)
+            }
+        };
+        if let [node] = Vec::from_iter(state.nodes().filter(has_it))[..] {
+            let mut volume = VolumeBinding::clone(binding);
+            volume.node = node.id;
+            volume.markers.clear();
+            // Others may have begun to use the directory meanwhile.
+            if let Some(present) = draft.state().binding_on(&volume.name, node.id).cloned() {
+                volume.claims.extend(present.claims.iter().cloned());
+                let name = present.name.clone();
+                draft.decide(Command::UnbindVolume {
+                    name,
+                    id: present.mark.id,
+                    forget: BTreeSet::new(),
+                });
+            }
+            draft.decide(Command::bind(volume));
         }
+    }
+}
+
+/// Gives an ID to each volume that was bound before all nodes knew of IDs.
+fn give_ids(draft: &mut Draft) {
+    let state = draft.state().clone();
+    for binding in state.bindings().filter(|it| state.has_latest_level() && !it.mark.id.is_known())
+    {
+        // After a restore, the node may have stamped the volume already.
+        let stamped =
+            state.node(binding.node).and_then(|it| it.description.volumes.ids.get(&binding.name));
+        let mut volume = VolumeBinding::clone(binding);
+        volume.mark.id =
+            stamped.copied().unwrap_or_else(|| draft.state().new_volume_id(&binding.name));
+        draft.decide(Command::bind(volume));
     }
 }
 
@@ -116,8 +186,8 @@ fn catch_up(draft: &mut Draft) {
             && !arriving.any(|it| it.spec.volumes.contains_key(name))
             && forks::doubt(&state, binding).is_none()
         {
-            let (name, mark) = (name.clone(), VolumeMark { generation, ..binding.mark });
-            draft.decide(Command::BindVolume { name, node, mark, markers: BTreeSet::new() });
+            let mark = VolumeMark { generation, ..binding.mark };
+            draft.decide(Command::bind(VolumeBinding { mark, ..VolumeBinding::clone(binding) }));
         }
     }
 }
@@ -127,7 +197,7 @@ fn stop_on_outdated_copies(draft: &mut Draft, service: &Service) {
     let state = draft.state().clone();
     for task in state.tasks_of(service.id).filter(|task| task.is_live()) {
         let is_outdated = |usage: &Use| {
-            let binding = state.binding(&usage.name).filter(|it| task.node == Some(it.node));
+            let binding = task.node.and_then(|node| state.binding_on(&usage.name, node));
             // A node that has joined later may have its copy from another cluster.
             binding
                 .and_then(|it| forks::newer(&state, it))
@@ -139,18 +209,42 @@ fn stop_on_outdated_copies(draft: &mut Draft, service: &Service) {
     }
 }
 
+/// Records the claims of the slots whose tasks have used data without one.
 fn adopt(draft: &mut Draft, service: &Service) {
-    let sole = all_uses(draft.state(), service).filter(|(_, usage)| usage.is_sole);
-    for (slot, Use { name, .. }) in sole.collect::<Vec<_>>() {
-        let state = draft.state();
-        if state.binding(&name).is_none()
-            && !used_on(state, service, Some(slot), &name).is_empty()
-            && let [node] = Vec::from_iter(used_by_any_on(state, &name))[..]
-            && !is_one_of_several(state, &name, node)
-            && forks::unknown(state, &name).next().is_none()
-        {
-            let mark = state.new_mark(&name, VolumeStage::Adopted);
-            draft.decide(Command::BindVolume { name, node, mark, markers: BTreeSet::new() });
+    let state = draft.state().clone();
+    let started =
+        state.tasks_of(service.id).filter(|it| has_started(it) && !service.spec.mode.is_job());
+    for (task, node) in started.filter_map(|task| Some((task, task.node?))) {
+        for usage in uses(&state, service, &service.spec.container, task.slot) {
+            let state = draft.state();
+            let name = &usage.name;
+            // Replicas that have used one name on several nodes go on without claims.
+            if !usage.is_sole
+                || claims::claimed(state, service, task.slot, name).is_some()
+                || claims::holds_nothing(state, name, node)
+            {
+                continue;
+            }
+            let is_its_data = match claims::resolve(state, service, task.slot, &usage) {
+                Place::Volume(volume) => volume.node == node,
+                Place::Last(last) => {
+                    last == node && forks::unknown(state, name, 0).next().is_none()
+                }
+                Place::New | Place::Unbound | Place::Undecided(_) => false,
+            };
+            let known = state.binding_on(name, node);
+            let Some(mut volume) =
+                with_claim(state, service, task, &usage, node).filter(|_| is_its_data)
+            else {
+                continue;
+            };
+            if known.is_none() {
+                volume.mark.stage =
+                    if usage.is_path() { VolumeStage::Marked } else { VolumeStage::Adopted };
+            }
+            if known.is_none_or(|known| **known != volume) {
+                draft.decide(Command::bind(volume));
+            }
         }
     }
 }

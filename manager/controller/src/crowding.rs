@@ -23,7 +23,10 @@ fn places(state: &State, service: &Service) -> Places {
     for member in members::all(state, service).iter().filter(|_| service.has_members()) {
         let Some(task) = member.tasks.iter().find(|task| task.is_live()) else { continue };
         let uses = volumes::uses(state, member.service, &task.container, task.slot);
-        let moving = uses.iter().find_map(|usage| state.move_of(&usage.name));
+        let moving = uses.iter().find_map(|usage| {
+            let found = state.move_of(&usage.name)?;
+            found.spec.services.contains(&member.service.id).then_some(found)
+        });
         let node = match volumes::home(state, member.service, member.slot) {
             Home::Node { node, .. } => Some(node),
             Home::Anywhere | Home::Nowhere { .. } => task.node,

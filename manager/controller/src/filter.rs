@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use weft_model::{
     Node, Service, State, Task,
-    object::{NodePlugin, NodeState, Slot},
+    object::{NodePlugin, NodeState, Slot, VolumeBinding},
     spec::{Availability, Mount, Reservations},
 };
 
 use crate::{
     affinity::{self, Conflict},
     hosts,
-    volumes::{apart, defined},
+    volumes::{claims, defined, how_to_move, title, without_node},
 };
 
 /// Reason why a node is unsuitable for a task.
@@ -58,6 +58,12 @@ pub(crate) enum FilterReason {
     },
     /// The task is bound to another node.
     NotItsNode,
+}
+
+impl FilterReason {
+    pub(crate) fn occupied(volume: &VolumeBinding) -> Self {
+        Self::Occupied { service: claims::claimants(volume), data: title(&volume.name) }
+    }
 }
 
 /// Number of nodes rejected for each reason.
@@ -127,10 +133,6 @@ pub(crate) fn check(
     let placement = &service.spec.placement;
     if let Some(broken) = placement.constraints.iter().find(|c| !c.allows(node)) {
         return Err(FilterReason::Constraint(broken.to_string()));
-    }
-    if let Some((other, data)) = apart::occupant(state, service, node.id) {
-        let service = other.spec.name.clone();
-        return Err(FilterReason::Occupied { service, data: data.to_string() });
     }
     if !node.description.health.start_error.is_empty() {
         return Err(FilterReason::CannotStart(node.description.health.start_error.clone()));
@@ -216,8 +218,16 @@ fn reserved(tasks: &[&Task], amount: fn(&Reservations) -> u64) -> u64 {
 }
 
 /// Returns why the node with a task's volume does not take the task, and a hint.
-pub(crate) fn explain_home(node: &Node, volume: &str, reason: FilterReason) -> (String, String) {
+pub(crate) fn explain_home(
+    state: &State,
+    service: &Service,
+    node: &Node,
+    volume: &str,
+    reason: FilterReason,
+) -> (String, String) {
     let name = &node.description.hostname;
+    let data = title(volume);
+    let move_to = |target: &str| how_to_move(state, &service.spec.name, volume, target);
     let or = |way: String| match node.description.volumes.defined.contains(volume) {
         true => defined::HINT.to_owned(),
         false => way,
@@ -227,31 +237,28 @@ pub(crate) fn explain_home(node: &Node, volume: &str, reason: FilterReason) -> (
             let how = if node.state == NodeState::Down { "down" } else { "unreachable" };
             let back =
                 if node.left { format!("let {name} join again") } else { format!("start {name}") };
-            let or = or(format!(
-                "from a backup: weft volume restore {volume} FILE --node NODE; to start elsewhere \
-                 with an empty volume: weft volume forget {volume}"
-            ));
+            let or = or(without_node(volume));
             (format!("is {how}"), format!("{back}; {or}"))
         }
         FilterReason::Unavailable(how) => {
             (format!("is {how}"), format!("weft node update --availability active {name}"))
         }
         FilterReason::Constraint(constraint) => {
-            let or = or(format!("or move the data: weft volume move {volume} NODE"));
-            (format!("does not satisfy {constraint}"), format!("change the constraint; {or}"))
+            let or = or(format!("or move the data: {}", move_to("NODE")));
+            let hint = format!("correct the labels of the node, or change the constraint; {or}");
+            (format!("does not satisfy {constraint}"), hint)
         }
         FilterReason::Host { stay, hostname } => {
-            let hint =
-                or(format!("bring the volume to that node: weft volume move {volume} {hostname}"));
-            return (format!("volume {volume} is on {name}, but the service {stay}"), hint);
+            let hint = or(format!("bring the volume to that node: {}", move_to(hostname)));
+            return (format!("{data} is on {name}, but the service {stay}"), hint);
         }
         _ => {
             let reasons = Reasons::from([(reason, 1)]);
-            let reason = format!("{}: volume {volume} is on {name}", explain(&reasons));
+            let reason = format!("{}: {data} is on {name}", explain(&reasons));
             return (reason, hint(&reasons, false).to_owned());
         }
     };
-    (format!("volume {volume} is on {name}, which {why}"), hint)
+    (format!("{data} is on {name}, which {why}"), hint)
 }
 
 /// Formats the reasons with their number of nodes: `no suitable node (2 nodes drained; 1 node
@@ -322,7 +329,10 @@ pub(crate) fn hint(reasons: &Reasons, overlaps: bool) -> &'static str {
             "add a worker; or for a user's service: weft user update NAME --managers, and deploy again"
         }
         Some(FilterReason::Constraint(_)) => "weft node update --label-add KEY=VALUE NODE",
-        Some(FilterReason::Occupied { .. }) => apart::HINT,
+        Some(FilterReason::Occupied { .. }) => {
+            "correct the labels of the nodes, or the constraints; or give that data up: weft volume \
+             forget --service SERVICE VOLUME"
+        }
         Some(FilterReason::Affinity(conflict)) => conflict.hint(),
         Some(FilterReason::Platform) => "use an image for the architecture of the nodes",
         Some(FilterReason::Plugin(_)) => "start the plugin on the nodes: weft plugin install NAME",

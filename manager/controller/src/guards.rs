@@ -33,6 +33,8 @@ pub enum Permission {
     UnpinnedImages,
     /// A host may get another certificate, although others have routes on it.
     ReplaceCertificates,
+    /// New replicas and one-off commands may write the data of a service that has had one writer.
+    ShareVolumes,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,5 +1,6 @@
 //! Keeps a service of a Compose project on the node whose paths, devices or network it uses. On
-//! another node it would find an empty directory. Only a constraint that names a node moves it.
+//! another node it would miss them. A constraint that names a node moves it, unless it has a claim on a
+//! directory, which then decides.
 
 mod needs;
 pub mod notices;
@@ -45,8 +46,13 @@ pub(crate) fn excluding<'a>(
     service: &Service,
     node: NodeId,
 ) -> Option<&'a HostBinding> {
-    binding(state, service)
-        .filter(|binding| state.bound_host(binding).is_none_or(|host| host.id != node))
+    let binding = binding(state, service)?;
+    let owner = service.spec.container.one_off.and_then(|id| state.service(id));
+    let name = &owner.map_or(service, |it| it).spec.name;
+    let mut own = state.bindings_to(node).filter(|volume| volume.is_path());
+    (state.bound_host(binding).is_none_or(|host| host.id != node)
+        && !own.any(|it| it.is_claimed_by(name)))
+    .then_some(binding)
 }
 
 /// Returns whether a service needs a node that nothing determines.
@@ -118,8 +124,11 @@ fn used_nodes(state: &State, service: &Service) -> BTreeSet<NodeId> {
     slots
         .into_iter()
         .filter_map(|slot| volumes::last_started(state, service, slot))
-        .filter(|task| paths(&task.container).keys().any(|path| own.contains_key(path)))
-        .filter_map(|task| task.node)
+        .filter_map(|task| {
+            let node = task.node?;
+            let is_used = |path: &String| own.contains_key(path) && !state.is_forgotten(path, node);
+            paths(&task.container).keys().any(is_used).then_some(node)
+        })
         .collect()
 }
 

@@ -58,7 +58,18 @@ fn remove_surplus(draft: &mut Draft, service: &Service, wanted: &BTreeSet<Slot>)
     let state = draft.state().clone();
     // Only the wanted slots count as members, so one answer holds for all others.
     let mut may_stop = None;
-    for task in state.tasks_of(service.id).filter(|task| task.desired != Desired::Remove) {
+    let mut tasks = Vec::from_iter(state.tasks_of(service.id));
+    let is_leaving = |task: &Task| {
+        task.desired == Desired::Remove && has_started(task) && slots::is_ending(&state, task)
+    };
+    // Members leave one at a time, the last slot first.
+    let mut may_leave = usize::MAX;
+    if service.has_members() {
+        tasks.sort_by_key(|task| std::cmp::Reverse(task.slot));
+        let leaving = tasks.iter().filter(|task| is_leaving(task)).count();
+        may_leave = service.missing_allowed().saturating_sub(leaving);
+    }
+    for task in tasks.into_iter().filter(|task| task.desired != Desired::Remove) {
         let is_unwanted = match task.slot {
             slot if wanted.contains(&slot) => false,
             Slot::Replica(_) => true,
@@ -68,8 +79,11 @@ fn remove_surplus(draft: &mut Draft, service: &Service, wanted: &BTreeSet<Slot>)
         // Scaling to 0 is an order to stop.
         let is_guarded = !wanted.is_empty() && task.is_ready() && !is_away(&state, task);
         if is_unwanted
-            && (!is_guarded || *may_stop.get_or_insert_with(|| members::may_stop(draft, task)))
+            && (!is_guarded
+                || (may_leave > 0
+                    && *may_stop.get_or_insert_with(|| members::may_stop(draft, task))))
         {
+            may_leave -= usize::from(is_guarded);
             draft.decide(Command::Stop { task: task.id, desired: Desired::Remove });
         }
     }

@@ -9,7 +9,7 @@ use crate::{
     load::{Load, ServiceLoad},
     slots::{fills, may_stay, node_of, serves},
     spread::Spread,
-    volumes::{self, Home, member_path},
+    volumes::{self, Home},
 };
 
 #[derive(Debug, Default)]
@@ -36,10 +36,8 @@ pub fn plan(state: &State, service: &Service) -> Result<Plan, Rejected> {
     check(state, service, &tasks)?;
     let load = &Load::of(state, &tasks, state.now());
     let Some(own) = load.of_service(service.id) else { return Ok(Plan::default()) };
-    let (free, bound): (Vec<_>, Vec<_>) = tasks.iter().partition(|task| {
-        volumes::home(state, service, task.slot) == Home::Anywhere
-            && member_path::last_path(state, service, task.slot).is_none()
-    });
+    let (free, bound): (Vec<_>, Vec<_>) =
+        tasks.iter().partition(|task| volumes::home(state, service, task.slot) == Home::Anywhere);
     let (spread, moves) = (own.spread.clone(), BTreeMap::new());
     let mut planner = Planner { state: state.clone(), service, load, own, spread, moves };
     let mut by_node = BTreeMap::<NodeId, (&Node, Vec<&Task>)>::new();

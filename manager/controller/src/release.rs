@@ -122,8 +122,8 @@ pub fn stays(state: &State, service: &Service) -> Option<Stays> {
 }
 
 /// Gives an earlier spec the present contents of the secrets that a service which stays has too. A
-/// database and its clients would disagree otherwise. Returns the names of those secrets.
-pub(crate) fn keep_shared_secrets(
+/// database and its clients would disagree otherwise. Returns a notice for each.
+pub fn keep_shared_secrets(
     state: &State,
     service: &Service,
     earlier: &mut ServiceSpec,
@@ -143,7 +143,10 @@ pub(crate) fn keep_shared_secrets(
         });
         if is_shared {
             usage.version = Some(new);
-            kept.push(usage.source.clone());
+            kept.push(format!(
+                "{} keeps the new content of secret {}",
+                service.spec.name, usage.source
+            ));
         }
     }
     kept

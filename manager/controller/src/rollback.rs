@@ -25,7 +25,7 @@ pub fn adapt(state: &State, earlier: &mut ServiceSpec, restrictions: Restriction
     }
     if restrictions == Restrictions::Keep {
         if let Some(latest) = access::latest_spec(state, earlier) {
-            notices = access::keep_restrictions(earlier, latest);
+            notices = access::keep_restrictions(state, earlier, latest);
         }
         present.inspect(|present| state.keep_guarded_routes(present, earlier));
         state.keep_confined(earlier);

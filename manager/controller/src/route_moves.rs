@@ -49,7 +49,13 @@ pub fn prepare(
         let serves = present.is_none_or(|it| it.serving() == name) && can_serve(holder);
         let moving = |removes| {
             let switched = present.filter(|_| is_under_way).and_then(|it| it.switched);
+            let mut access = state.access_of(name);
+            // The specs may have lost these rules since.
+            access.extend(
+                present.filter(|it| it.from == *name).into_iter().flat_map(|it| it.access.clone()),
+            );
             let moving = RouteMove {
+                access,
                 from: name.clone(),
                 to: heir.to_owned(),
                 removes,

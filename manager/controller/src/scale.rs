@@ -64,7 +64,9 @@ enum Worth {
 /// then those with the highest numbers.
 fn least_needed(state: &State, service: &Service, slots: &Slots, count: usize) -> BTreeSet<Slot> {
     // A gap between the numbers would hide the files of a slot.
-    if service.spec.has_data_by_slot() {
+    if service.spec.has_data_by_slot()
+        || !weft_model::spec::data_paths(&service.spec.container).is_empty()
+    {
         return slots.keys().rev().take(count).copied().collect();
     }
     let mut spread = Spread::new(service);

@@ -15,7 +15,7 @@ use crate::{
     hosts, inherit,
     load::Load,
     slots, start_order,
-    volumes::{self, Home, Waiver, apart, defined, member_path, sharing, writers},
+    volumes::{self, Home, Waiver, claims, companions, defined, writers},
 };
 
 /// Reason why a task has no node, and a hint.
@@ -59,7 +59,7 @@ pub(crate) fn run(draft: &mut Draft) {
         let is_like_others =
             matches!((&home, task.slot, before), (Home::Anywhere, Slot::Replica(_), None))
                 && defined::places(state, &service, task.slot).is_empty()
-                && member_path::last_path(state, &service, task.slot).is_none();
+                && !service.spec.has_data_by_slot();
         let same = (task.service, task.spec_version);
         let known = unplaceable.get(&same).filter(|_| is_like_others).cloned();
         let awaits_service = dependency.is_some();
@@ -162,7 +162,7 @@ fn place(
     })?;
     match check_home(state, service, task, node) {
         Ok(()) => Ok(Arc::clone(node)),
-        Err(reason) => Err(filter::explain_home(node, &volume, reason)),
+        Err(reason) => Err(filter::explain_home(state, service, node, &volume, reason)),
     }
 }
 
@@ -175,6 +175,9 @@ fn check_home(
 ) -> Result<(), FilterReason> {
     if let Some(name) = defined::missing(&defined::places(state, service, task.slot), node.id) {
         return Err(FilterReason::Volume(name));
+    }
+    if let Some(volume) = claims::taken(state, service, task.slot).get(&node.id) {
+        return Err(FilterReason::occupied(volume));
     }
     let mut service = service.clone();
     match volumes::waiver(state, &service, task, node.id) {
@@ -196,11 +199,10 @@ fn check_as_active(
     filter::check(state, service, task, &node)
 }
 
-/// Chooses a suitable node. Outside of a rebalance, the one with the files that the task inherits wins,
-/// or with the host path of a member.
+/// Chooses a suitable node. Outside of a rebalance, the one with the files that the task inherits wins.
 ///
 /// Among the others it prefers, in this order, one that the other users of the task's volumes
-/// may run on and the counterparts with its host paths may not, one that stays within the maximum of
+/// may run on, one that stays within the maximum of
 /// replicas, one on which the service does not keep failing, the one that a rebalance has planned,
 /// one with few tasks of the service, one with tasks that were placed beside the service, one with few
 /// tasks, and that of the task's predecessor.
@@ -215,16 +217,14 @@ fn choose(
     let before = predecessor(load, task);
     let mut slot = own.slots.get(&task.slot).into_iter().flatten().filter(|old| old.is_live());
     let planned = slot.find_map(|old| service.rebalance.get(&old.id));
-    let followers = sharing::followers(state, service, task);
-    let rivals = apart::path_rivals(state, service);
-    let companions = sharing::companions_node(state, service);
+    let followers = companions::followers(state, service, task);
+    let companions = companions::node(state, service);
+    let taken = claims::taken(state, service, task.slot);
     let places = defined::places(state, service, task.slot);
     let source = inherit::source(state, service, task, slot_of(load, task));
-    let with_files = source.and_then(|old| slots::node_of(state, old)).or_else(|| {
-        let (node, _) = member_path::last_path(state, service, task.slot)?;
-        state.node(node.id)
-    });
+    let with_files = source.and_then(|old| slots::node_of(state, old));
     if let Some(node) = with_files
+        && !taken.contains_key(&node.id)
         && planned.is_none()
         && defined::missing(&places, node.id).is_none()
         // A restart is no new task to a node that is paused.
@@ -235,7 +235,6 @@ fn choose(
     }
     for (tasks, node) in load.nodes() {
         let barred = followers.iter().filter(|other| !constraints::allows(other, node)).count()
-            + rivals.iter().filter(|other| constraints::allows(other, node)).count()
             + usize::from(companions.is_some_and(|id| id != node.id));
         let is_same = before == Some(node.id);
         let exceeds = is_same && filter::overlap_exceeds_replicas(state, service, task, node);
@@ -254,7 +253,9 @@ fn choose(
             continue;
         }
         let missing = defined::missing(&places, node.id).map(FilterReason::Volume);
-        match missing.map_or_else(|| filter::check(state, service, task, node), Err) {
+        let occupied = taken.get(&node.id).map(|volume| FilterReason::occupied(volume));
+        let checked = missing.map_or_else(|| filter::check(state, service, task, node), Err);
+        match checked.and_then(|()| occupied.map_or(Ok(()), Err)) {
             Ok(()) if is_ideal => return Ok(Arc::clone(node)),
             Ok(()) => best = Some((rank, node)),
             Err(FilterReason::NotItsNode) => {}

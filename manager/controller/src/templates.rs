@@ -129,7 +129,10 @@ pub fn in_slot(text: &str, service: &Service, slot: u32) -> Option<String> {
         scope.node = NodeScope { id: other(), hostname: other(), platform };
         expand(text, &scope.value(), &mut Spent::default()).ok()
     });
-    first.filter(|first| Some(first) == second.as_ref() && check_volume_name(first).is_ok())
+    first.filter(|first| {
+        Some(first) == second.as_ref()
+            && (first.starts_with('/') || check_volume_name(first).is_ok())
+    })
 }
 
 /// Checks that the templates of a spec can be expanded.

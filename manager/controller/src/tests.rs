@@ -1,7 +1,6 @@
 //! Tests of the controllers on a small cluster with simulated workers.
 
 mod affinity;
-mod apart;
 mod closed;
 mod copies;
 mod default_network;

@@ -1,16 +1,14 @@
-//! Which volumes of a service are bound to a node, and where the data of an unbound one is.
+//! The volumes and host directories that hold the slots of a service on their nodes.
 
-pub mod apart;
+pub mod choices;
+pub mod claims;
+pub(crate) mod companions;
 pub(crate) mod defined;
 pub mod forks;
 mod home;
 pub mod kinds;
-pub(crate) mod member_path;
 pub mod notices;
 pub(crate) mod overlap;
-pub mod own_copies;
-mod path_twins;
-pub(crate) mod sharing;
 mod stay;
 pub mod writers;
 
@@ -19,11 +17,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use weft_model::{
     Desired, Node, NodeId, Service, State, Task, TaskState,
     object::{NodeVolumes, Slot},
-    spec::{Access, ContainerSpec, Mount, SHARED_LABEL, VolumeScope},
+    spec::{Access, ContainerSpec, Mount, VolumeScope, data_paths, path_of},
+    stack,
 };
 
 use crate::templates;
-pub use home::{Home, home, is_exclusive};
+pub(crate) use home::without_node;
+pub use home::{Home, home, how_to_move, is_exclusive};
 pub(crate) use stay::{Waiver, waiver};
 
 /// Reason why volumes cannot move, or cannot be used.
@@ -40,10 +40,10 @@ impl Obstacle {
     }
 }
 
-/// A mount of a volume that can be bound.
+/// A mount of a volume or directory that can be bound.
 #[derive(Clone, Debug)]
 pub struct Use {
-    /// Name of the volume, with templates expanded.
+    /// Name of the volume, or path of the directory, with templates expanded.
     pub name: String,
     pub writes: bool,
     /// Whether no other replica mounts the name. Only such a use causes a binding; the others follow
@@ -51,6 +51,35 @@ pub struct Use {
     pub is_sole: bool,
     /// Whether several tasks may write it at once. It then counts as sole, so that they meet on one node.
     pub is_shared: bool,
+}
+
+impl Use {
+    pub fn is_path(&self) -> bool {
+        self.name.starts_with('/')
+    }
+}
+
+/// Returns `volume NAME`, or the path of a directory.
+pub fn title(name: &str) -> String {
+    if name.starts_with('/') { name.to_owned() } else { format!("volume {name}") }
+}
+
+/// Returns the name or path that a mount has in the first slot of a service.
+pub(crate) fn source_of(mount: &Mount, service: &Service) -> Option<String> {
+    let source = match mount {
+        Mount::Volume { name, .. } => name.clone(),
+        Mount::Bind { .. } | Mount::Tmpfs { .. } => path_of(mount)?.0,
+    };
+    templates::in_slot(&source, service, 1)
+}
+
+/// Returns the paths that may hold the slots of a service, each with whether it is marked as shared.
+fn held_paths(service: &Service, container: &ContainerSpec) -> BTreeMap<String, bool> {
+    let spec = &service.spec;
+    let is_anywhere =
+        spec.labels.get(stack::ANY_NODE).is_some_and(|it| it.eq_ignore_ascii_case("true"));
+    let is_plain_job = spec.mode.is_job() && container.one_off.is_none();
+    if is_anywhere || is_plain_job { BTreeMap::new() } else { data_paths(container) }
 }
 
 /// Returns the volumes that can be bound in a slot of a service with this spec.
@@ -62,26 +91,30 @@ pub fn uses(state: &State, service: &Service, container: &ContainerSpec, slot: S
     let of_mount = |(template, access, of_plugin): (&str, Access, bool)| {
         let name = templates::in_slot(template, service, number)?;
         // Only a node that has the volume of a plugin knows whether its files are local.
-        if of_plugin && state.binding(&name).is_none() && copies(state, &name).is_empty() {
+        if of_plugin && !state.is_bound(&name) && copies(state, &name).is_empty() {
             return None;
         }
-        let is_shared = container.mounts.iter().any(|mount| matches!(mount, Mount::Volume { name, labels, .. } if name == template && is_shared(labels)));
+        let is_shared = container.mounts.iter().any(|mount| {
+            mount.is_shared() && matches!(mount, Mount::Volume { name, .. } if name == template)
+        });
         let is_sole = is_alone
             || is_shared
             || templates::in_slot(template, service, number + 1).is_some_and(|next| next != name);
         let writes = access == Access::ReadWrite;
         (!is_mounted(state, &name)).then_some(Use { name, writes, is_sole, is_shared })
     };
-    local_mounts(container).filter_map(of_mount).collect()
+    let paths = held_paths(service, container).into_iter().filter_map(|(template, is_shared)| {
+        let name = templates::in_slot(&template, service, number)?;
+        Some(Use { name, writes: true, is_sole: container.one_off.is_none(), is_shared })
+    });
+    local_mounts(container).filter_map(of_mount).chain(paths).collect()
 }
 
-fn is_shared(labels: &BTreeMap<String, String>) -> bool {
-    labels.get(SHARED_LABEL).is_some_and(|value| value == "true")
-}
-
-/// Returns whether `new` has all volumes of `old` that can be bound.
+/// Returns whether `new` has all volumes and directories of `old` that can be bound.
 pub(crate) fn includes(new: &ContainerSpec, old: &ContainerSpec) -> bool {
+    let paths = data_paths(new);
     local_mounts(old).all(|mount| local_mounts(new).any(|it| it == mount))
+        && data_paths(old).keys().all(|path| paths.contains_key(path))
 }
 
 /// Returns whether a task mounts a volume that can be bound.
@@ -104,7 +137,7 @@ fn local_mounts(container: &ContainerSpec) -> impl Iterator<Item = (&str, Access
 
 /// Returns whether the volume was created with options, by `weft volume create` for example.
 fn is_mounted(state: &State, name: &str) -> bool {
-    state.binding(name).is_none()
+    !state.is_bound(name)
         && state.nodes().any(|node| node.description.volumes.mounted.contains_key(name))
 }
 
@@ -134,20 +167,21 @@ fn slots(state: &State, service: &Service) -> BTreeSet<Slot> {
 /// Returns the volumes that can be bound in all slots of a service.
 pub fn all_uses<'a>(state: &'a State, service: &'a Service) -> impl Iterator<Item = (Slot, Use)> {
     let container = &service.spec.container;
-    let has_any =
-        service.spec.mode.replicas().is_some() && local_mounts(container).next().is_some();
+    let has_any = service.spec.mode.replicas().is_some()
+        && (local_mounts(container).next().is_some() || !data_paths(container).is_empty());
     let slots = has_any.then(|| slots(state, service)).into_iter().flatten();
     slots.flat_map(move |slot| {
         uses(state, service, container, slot).into_iter().map(move |usage| (slot, usage))
     })
 }
 
-/// Returns the names of the services that mount each volume that can be bound.
-pub fn users(state: &State) -> BTreeMap<String, BTreeSet<String>> {
+/// Returns the names of the services that mount each bound volume, by its name and node.
+pub fn users(state: &State) -> BTreeMap<(String, NodeId), BTreeSet<String>> {
     let mut users = BTreeMap::<_, BTreeSet<_>>::new();
     for service in state.services() {
-        for (_, usage) in all_uses(state, service) {
-            users.entry(usage.name).or_default().insert(service.spec.name.clone());
+        for (slot, usage) in all_uses(state, service) {
+            let Some(volume) = claims::volume_of(state, service, slot, &usage) else { continue };
+            users.entry((usage.name, volume.node)).or_default().insert(service.spec.name.clone());
         }
     }
     users
@@ -185,41 +219,6 @@ pub(crate) fn last_started<'a>(
     started.map(|task| &**task).max_by_key(|it| (it.is_live(), it.status.since, it.meta.created))
 }
 
-/// Returns the nodes on which the slots of a service use a volume: where their tasks run, or else
-/// where the last one ran. `only` selects one slot.
-pub fn used_on(
-    state: &State,
-    service: &Service,
-    only: Option<Slot>,
-    name: &str,
-) -> BTreeSet<NodeId> {
-    let mut slots: BTreeMap<Slot, Vec<&Task>> = BTreeMap::new();
-    for task in state.tasks_of(service.id) {
-        if only.is_none_or(|slot| slot == task.slot)
-            && task.desired != Desired::Remove
-            && has_started(task)
-            && mounts(state, service, task, name)
-        {
-            slots.entry(task.slot).or_default().push(task);
-        }
-    }
-    let mut nodes = BTreeSet::new();
-    for tasks in slots.into_values() {
-        let (live, ended): (Vec<_>, Vec<_>) = tasks.into_iter().partition(|task| task.is_live());
-        // Of two tasks that ran at once, the one that was kept has ended later.
-        let last = ended.into_iter().max_by_key(|task| (task.status.since, task.meta.created));
-        let last = last.filter(|_| live.is_empty());
-        nodes.extend(live.into_iter().chain(last).filter_map(|task| task.node));
-    }
-    nodes.retain(|node| !state.is_forgotten(name, *node));
-    nodes
-}
-
-/// Returns the nodes on which any service uses a volume.
-pub fn used_by_any_on(state: &State, name: &str) -> BTreeSet<NodeId> {
-    candidates(state, name).flat_map(|service| used_on(state, service, None, name)).collect()
-}
-
 /// Returns the nodes that have files in a volume.
 pub fn copies(state: &State, name: &str) -> BTreeSet<NodeId> {
     let nodes = state.nodes().filter(|node| node.description.volumes.filled.contains_key(name));
@@ -233,7 +232,7 @@ pub fn unbound_data(state: &State, node: &Node) -> Vec<String> {
         (**generation > 0 || judged.contains_key(*name))
             && !name.contains(NodeVolumes::MOVED)
             && !state.is_forgotten(name, node.id)
-            && state.binding(name).is_none_or(|it| it.node != node.id)
+            && state.binding_on(name, node.id).is_none()
     });
     filled.map(|(name, _)| name.clone()).collect()
 }

@@ -54,6 +54,19 @@ pub struct Trial {
     /// The first failure on a page that worked.
     first_failure: Option<Time>,
     last_failure: String,
+    pub baseline: Baseline,
+}
+
+/// What the failures of the old tasks say.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Baseline {
+    /// The page failed before the release.
+    #[default]
+    Valid,
+    /// Nothing: they have served, and the release has replaced one of their secrets.
+    Outdated,
+    /// Like that, and another service has yet to get the secret, so the new tasks may fail too.
+    InTransit,
 }
 
 #[derive(Default)]
@@ -202,10 +215,13 @@ impl Trial {
         self.failing_before.extend(failed.iter().map(|probe| digest(&probe.page)));
         passed.into_iter().for_each(|probe| self.learn(probe));
         let mut earlier = std::mem::take(&mut self.probes);
+        if self.baseline == Baseline::InTransit {
+            earlier.clear();
+        }
         for probe in new {
             let has_failed =
                 self.experience.has_failed(probe) || probe.outcome() == Outcome::Unsupported;
-            if has_failed && self.has_worked(probe) {
+            if has_failed && (self.baseline != Baseline::Valid || self.has_worked(probe)) {
                 let key = (probe.task, probe.page.clone());
                 let streak = Streak::after(earlier.remove(&key), probe, now);
                 self.probes.insert(key, streak);

@@ -1,17 +1,14 @@
 //! The API for the bindings of volumes.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    path::Path,
-};
+use std::path::{Path, PathBuf};
 
 use tonic::{Code, Request, Response, Status};
 use weft_manager_controller::{
     ids::IdSource,
-    volumes::{self, forks, node_name, own_copies},
+    volumes::{self, Obstacle, choices, forks, node_name},
 };
 use weft_model::{
-    Command, Desired, Node, NodeId, Service, State, Task,
+    Command, Node, NodeId, State,
     object::{VolumeBinding, VolumeStage},
     spec::check_volume_name,
 };
@@ -27,14 +24,19 @@ use crate::{api::calling_node, resolve, shared::named};
 impl BindingService for Api {
     async fn list(&self, _: Request<v1::ListBindingsRequest>) -> Answer<v1::ListBindingsResponse> {
         let state = self.manager()?.current().await?;
-        let bindings = all(&state);
+        let (directories, bindings) =
+            with_users(&state).into_iter().partition(|it| it.name.starts_with('/'));
         let forks = forks::all(&state).into_iter().map(|it| v1::VolumeFork {
             name: it.volume,
             node_id: it.node.to_string(),
             message: it.text,
             hint: it.hint,
         });
-        Ok(Response::new(v1::ListBindingsResponse { bindings, forks: forks.collect() }))
+        Ok(Response::new(v1::ListBindingsResponse {
+            bindings,
+            directories,
+            forks: forks.collect(),
+        }))
     }
 
     async fn locate(
@@ -43,7 +45,11 @@ impl BindingService for Api {
     ) -> Answer<v1::LocateVolumeResponse> {
         let (state, name) = (self.manager()?.current().await?, &request.get_ref().name);
         let binding = state.binding(name).map(|binding| v1::VolumeBinding {
-            services: volumes::users(&state).remove(name).into_iter().flatten().collect(),
+            services: volumes::users(&state)
+                .remove(&(name.clone(), binding.node))
+                .into_iter()
+                .flatten()
+                .collect(),
             ..shown(&state, binding)
         });
         let having = state.nodes().map(|node| &node.description).filter(|node| {
@@ -72,46 +78,13 @@ impl BindingService for Api {
     ) -> Answer<v1::BindVolumeResponse> {
         let asked = origin_of(&request)?.asked;
         let request = request.into_inner();
-        let name = &request.name;
-        check_volume_name(name).map_err(|error| invalid(&error))?;
+        let name = &checked(&request.name)?;
         let choice = |state: &State, _: &mut dyn IdSource| {
             let node = resolve::node(state, &request.node, asked)?;
-            if node.description.volumes.mounted.contains_key(name) {
-                let message = format!("volume {name} mounts another file system");
-                let hint = "to keep tasks on the node, use --constraint node.hostname==NODE";
-                return Err(hinted(Code::FailedPrecondition, message, Some(hint)));
-            }
-            let mut others = known_copies(state, name);
-            others.remove(&node.id);
-            let spared = own_copies::spared(state, name, &others, Some(&node));
-            others.retain(|other| !spared.contains_key(other));
-            let owners = own_copies::all(state, name);
-            let left = others.iter().map(|other| match owners.contains_key(other) {
-                true => forgotten(state, name, *other),
-                false => left_behind(state, name, *other),
-            });
-            let mut notices = Vec::from_iter(left.chain(kept(state, name, &spared)));
-            // Backups follow the binding, so a service that runs on its copy keeps it.
-            let stays = state.binding(name).filter(|bound| {
-                let runs_there = |owner: &&Service| {
-                    let mut tasks = state.tasks_of(owner.id);
-                    tasks.any(|task| task.is_live() && task.node == Some(bound.node))
-                };
-                !request.force && spared.get(&bound.node).is_some_and(runs_there)
-            });
-            notices.extend(stays.map(|bound| {
-                format!("volume {name} stays bound to {}", node_name(state, bound.node))
-            }));
-            let in_use = spared.into_keys().chain([node.id]).collect();
-            let mut commands = stop_users(state, name, &in_use, request.force)?;
-            if request.check_only {
-                return Ok((Vec::new(), v1::BindVolumeResponse { notices }));
-            }
-            let (mark, markers) = (state.new_mark(name, VolumeStage::Adopted), BTreeSet::new());
-            commands.push(Command::UnbindVolume { name: name.clone(), forget: others });
-            commands.push(Command::BindVolume { name: name.clone(), node: node.id, mark, markers });
-            // The command before this one lets a copy count that was given up.
-            commands.extend(stays.map(|bound| bind_again(bound)));
+            let chosen = choices::bind(state, name, &request.service, &node, request.force)
+                .map_err(|it| hinted(Code::FailedPrecondition, it.reason, Some(&it.hint)))?;
+            let notices = chosen.given_up.iter().map(|it| left_behind(state, name, *it)).collect();
+            let commands = if request.check_only { Vec::new() } else { chosen.commands };
             Ok((commands, v1::BindVolumeResponse { notices }))
         };
         let answer = self.manager()?.decide_all(named(&request)?, choice).await?;
@@ -123,37 +96,40 @@ impl BindingService for Api {
         request: Request<v1::ForgetVolumeRequest>,
     ) -> Answer<v1::ForgetVolumeResponse> {
         let request = request.into_inner();
-        let name = &request.name;
-        if name.starts_with('/') {
-            let answer = self
-                .manager()?
-                .decide_all(named(&request)?, |state, _| forget_path(state, name))
-                .await?;
-            return Ok(Response::new(answer.unwrap_or_default()));
-        }
-        check_volume_name(name).map_err(|error| invalid(&error))?;
+        let name = &checked(&request.name)?;
         let choice = |state: &State, _: &mut dyn IdSource| {
-            let mut forget = known_copies(state, name);
-            forget.extend(forks::unknown(state, name).map(|node| node.id));
-            if forget.is_empty() {
-                let message = format!("volume {name} is not bound to a node");
-                return Err(hinted(Code::NotFound, message, Some("weft volume ls --cluster")));
+            let chosen = choices::forget(state, name, &request.service, request.force);
+            let given_up = chosen.as_ref().map(|it| it.given_up.clone()).unwrap_or_default();
+            // A project also stays on its host for the paths that it only reads.
+            let of_projects = state.host_bindings().filter(|(service, binding)| {
+                binding.paths.contains_key(name)
+                    && (given_up.contains(&binding.node) || state.service_named(service).is_none())
+            });
+            let mut commands =
+                Vec::from_iter(of_projects.map(|(service, _)| Command::BindHost {
+                    service: service.clone(),
+                    binding: None,
+                }));
+            match chosen {
+                Ok(chosen) => commands.extend(chosen.commands),
+                Err(_) if !commands.is_empty() && !state.is_bound(name) => {}
+                Err(obstacle) => return Err(refusal(state, name, &obstacle)),
             }
             let next = format!(
                 "the next task that mounts {name} may run on any node, and starts with an empty \
                  volume unless that node has one"
             );
-            let spared = own_copies::spared(state, name, &forget, None);
-            forget.retain(|node| !spared.contains_key(node));
-            let left = forget.iter().map(|node| forgotten(state, name, *node));
-            let notices =
-                [next].into_iter().chain(left).chain(kept(state, name, &spared)).collect();
-            let in_use = spared.into_keys().collect();
-            let mut commands = stop_users(state, name, &in_use, request.force)?;
-            commands.push(Command::UnbindVolume { name: name.clone(), forget });
-            let stays = state.binding(name).filter(|bound| in_use.contains(&bound.node));
-            commands.extend(stays.map(|bound| bind_again(bound)));
-            Ok((commands, v1::ForgetVolumeResponse { notices }))
+            let left = given_up.iter().map(|node| match choices::returning(state, name, *node) {
+                Some(service) => format!(
+                    "{service} can run only on {}, and will use the data of {name} there again",
+                    node_name(state, *node)
+                ),
+                None => left_behind(state, name, *node),
+            });
+            Ok((
+                commands,
+                v1::ForgetVolumeResponse { notices: [next].into_iter().chain(left).collect() },
+            ))
         };
         let answer = self.manager()?.decide_all(named(&request)?, choice).await?;
         Ok(Response::new(answer.unwrap_or_default()))
@@ -196,56 +172,37 @@ impl BindingService for Api {
     ) -> Answer<v1::ReleaseVolumeResponse> {
         let (node, name) = (calling_node(&request)?, &request.get_ref().name);
         let choice = |state: &State, _: &mut dyn IdSource| {
-            if state.binding(name).is_none_or(|binding| binding.node != node) {
+            let Some(id) = state.binding_on(name, node).map(|volume| volume.mark.id) else {
                 return Ok((Vec::new(), ()));
-            }
+            };
             // The node's description names the volume for a while longer.
             let forget =
                 volumes::copies(state, name).into_iter().filter(|it| *it == node).collect();
-            Ok((vec![Command::UnbindVolume { name: name.clone(), forget }], ()))
+            Ok((vec![Command::UnbindVolume { name: name.clone(), id, forget }], ()))
         };
         self.manager()?.decide_all(None, choice).await?;
         Ok(Response::new(v1::ReleaseVolumeResponse {}))
     }
 }
 
-/// Ends the bindings of the removed services that have used a path of their host.
-fn forget_path(
-    state: &State,
-    path: &str,
-) -> Result<(Vec<Command>, v1::ForgetVolumeResponse), Status> {
-    let mut commands = Vec::new();
-    let mut notices = Vec::new();
-    for (service, binding) in state.host_bindings() {
-        if state.service_named(service).is_none()
-            && binding.paths.keys().any(|own| Path::new(own) == Path::new(path))
-        {
-            notices.push(format!(
-                "{service} is no longer bound to {}, where its files stay",
-                binding.hostname
-            ));
-            commands.push(Command::BindHost { service: service.clone(), binding: None });
-        }
+/// Returns the name of a volume, or a path as it is stored.
+fn checked(name: &str) -> Result<String, Status> {
+    if name.starts_with('/') {
+        return Ok(PathBuf::from_iter(Path::new(name).components()).display().to_string());
     }
-    if commands.is_empty() {
-        let message = "no removed service is bound to this path";
-        return Err(hinted(
-            Code::NotFound,
-            message,
-            Some("remove the service first: weft compose down"),
-        ));
-    }
-    Ok((commands, v1::ForgetVolumeResponse { notices }))
+    check_volume_name(name).map(|()| name.to_owned()).map_err(|error| invalid(&error))
 }
 
-/// Returns the nodes that would attract the tasks that mount a volume.
-fn known_copies(state: &State, name: &str) -> BTreeSet<NodeId> {
-    let mut nodes = volumes::copies(state, name);
-    nodes.extend(volumes::used_by_any_on(state, name));
-    // Nobody has seen what these have, so it shows as a fork when they return.
-    forks::unknown(state, name).for_each(|node| _ = nodes.remove(&node.id));
-    nodes.extend(state.binding(name).map(|binding| binding.node));
-    nodes
+pub(super) fn refusal(state: &State, name: &str, obstacle: &Obstacle) -> Status {
+    let is_known = state.is_bound(name)
+        || state.tasks().any(|task| {
+            task.is_live()
+                && state
+                    .service(task.service)
+                    .is_some_and(|it| volumes::mounts(state, it, task, name))
+        });
+    let code = if is_known { Code::FailedPrecondition } else { Code::NotFound };
+    hinted(code, obstacle.reason.clone(), Some(&obstacle.hint))
 }
 
 fn left_behind(state: &State, name: &str, node: NodeId) -> String {
@@ -255,6 +212,7 @@ fn left_behind(state: &State, name: &str, node: NodeId) -> String {
         hostname = node.short();
     }
     match state.node(node) {
+        Some(_) if name.starts_with('/') => format!("the files of {name} stay on {hostname}"),
         Some(_) => format!(
             "the data of {name} on {hostname} is not used any more; to delete it: weft --node \
              {hostname} volume rm {name}"
@@ -263,90 +221,30 @@ fn left_behind(state: &State, name: &str, node: NodeId) -> String {
     }
 }
 
-/// Like [`left_behind`], but never advises deleting a copy that a service will use again.
-fn forgotten(state: &State, name: &str, node: NodeId) -> String {
-    let Some(service) = own_copies::pinned_writer(state, name, node) else {
-        return left_behind(state, name, node);
-    };
-    format!(
-        "{} can run only on {}, and will use the data of {name} there again",
-        service.spec.name,
-        node_name(state, node)
-    )
-}
-
-fn bind_again(binding: &VolumeBinding) -> Command {
-    Command::BindVolume {
-        name: binding.name.clone(),
-        node: binding.node,
-        mark: binding.mark,
-        markers: binding.markers.clone(),
-    }
-}
-
-fn kept(state: &State, name: &str, spared: &BTreeMap<NodeId, &Service>) -> Vec<String> {
-    let notice = |(node, owner): (&NodeId, &&Service)| {
-        format!("{} keeps its own volume {name} on {}", owner.spec.name, node_name(state, *node))
-    };
-    spared.iter().map(notice).collect()
-}
-
-/// Returns the commands that stop the tasks that use a volume on other nodes than those of `except`.
-fn stop_users(
-    state: &State,
-    name: &str,
-    except: &BTreeSet<NodeId>,
-    force: bool,
-) -> Result<Vec<Command>, Status> {
-    let mut users: Vec<&Task> = Vec::new();
-    for service in volumes::candidates(state, name) {
-        let tasks = state.tasks_of(service.id).map(|task| &**task);
-        let assigned = tasks
-            .filter(|task| task.is_live() && task.node.is_some_and(|node| !except.contains(&node)));
-        users.extend(assigned.filter(|task| volumes::mounts(state, service, task, name)));
-    }
-    let runs_on = |task: &Task| {
-        state.node(task.node?).filter(|node| node.in_touch() && volumes::has_started(task))
-    };
-    if let Some((task, node)) = users.iter().find_map(|task| Some((task, runs_on(task)?)))
-        && !force
-    {
-        let message =
-            format!("volume {name} is in use by {} on {}", task.name(), node.description.hostname);
-        let hint = "use --force to stop the task and leave its data behind";
-        return Err(hinted(Code::FailedPrecondition, message, Some(hint)));
-    }
-    Ok(users
-        .iter()
-        .map(|task| Command::Stop { task: task.id, desired: Desired::Shutdown })
-        .collect())
-}
-
 /// Describes a volume for the node `caller`, without the lists of all its nodes and services.
 fn located(state: &State, name: &str, caller: Option<NodeId>) -> v1::LocateVolumeResponse {
     let others = |has: &dyn Fn(&Node) -> bool| {
         let nodes = state.nodes().filter(|node| Some(node.id) != caller && has(node));
         nodes.map(|node| node.description.hostname.clone()).collect()
     };
+    let binding = state.binding(name).or_else(|| state.binding_on(name, caller?));
+    let ambiguity = choices::ambiguity(state, name).map(|obstacle| obstacle.reason);
+    let is_lost = |volume: &VolumeBinding| state.node(volume.node).is_none_or(|it| !it.in_touch());
+    let is_awaited = ambiguity.is_some() && state.volumes_named(name).any(|it| is_lost(it));
+    let free = state.nodes().filter(|node| is_awaited && state.binding_on(name, node.id).is_none());
+    let doubt = binding.and_then(|binding| forks::doubt(state, binding));
     v1::LocateVolumeResponse {
-        binding: state.binding(name).map(|binding| shown(state, binding)),
+        binding: binding.map(|binding| shown(state, binding)),
         nodes: Vec::new(),
-        doubt: doubt(state, name),
-        ambiguity: own_copies::ambiguity(state, name).unwrap_or_default(),
-        awaited_on: Vec::from_iter(
-            own_copies::awaited_on(state, name).into_iter().map(|node| node.id.to_string()),
-        ),
+        doubt: doubt.map(|obstacle| obstacle.reason).unwrap_or_default(),
+        ambiguity: ambiguity.unwrap_or_default(),
+        awaited_on: free.map(|node| node.id.to_string()).collect(),
         mounted_on: others(&|node| {
             let volumes = &node.description.volumes;
             volumes.defined.contains(name) || volumes.global.contains_key(name)
         }),
         held_on: others(&|node| !node.left && node.description.volumes.held.contains(name)),
     }
-}
-
-fn doubt(state: &State, name: &str) -> String {
-    let doubt = state.binding(name).and_then(|binding| forks::doubt(state, binding));
-    doubt.map(|it| it.reason).unwrap_or_default()
 }
 
 fn shown(state: &State, binding: &VolumeBinding) -> v1::VolumeBinding {
@@ -362,11 +260,22 @@ fn shown(state: &State, binding: &VolumeBinding) -> v1::VolumeBinding {
     }
 }
 
+/// Returns the volumes, without the directories of hosts.
 pub(super) fn all(state: &State) -> Vec<v1::VolumeBinding> {
+    with_users(state).into_iter().filter(|it| !it.name.starts_with('/')).collect()
+}
+
+fn with_users(state: &State) -> Vec<v1::VolumeBinding> {
     let mut users = volumes::users(state);
     let with_users = |binding: &VolumeBinding| v1::VolumeBinding {
-        services: users.remove(&binding.name).into_iter().flatten().collect(),
+        services: users
+            .remove(&(binding.name.clone(), binding.node))
+            .into_iter()
+            .flatten()
+            .collect(),
         ..shown(state, binding)
     };
-    state.bindings().map(|binding| &**binding).map(with_users).collect()
+    let mut all = Vec::from_iter(state.bindings().map(|binding| &**binding).map(with_users));
+    all.sort_by(|one, other| one.name.cmp(&other.name));
+    all
 }

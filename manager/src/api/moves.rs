@@ -48,7 +48,7 @@ impl VolumeMoveService for Api {
         let mut notices = Vec::new();
         let choice = |state: &State, ids: &mut dyn IdSource| {
             let target = resolve::node(state, &request.node, asked)?.id;
-            let wish = wish(state, &request.volume, target, ids)?;
+            let wish = wish(state, &request, target, ids)?;
             if let Wish::New(group, _) = &wish {
                 notices = Vec::from_iter(crowding::notices(state, &[(group, target)]));
                 let waits = group
@@ -204,24 +204,15 @@ pub(super) fn crowding_by(
 
 fn wish(
     state: &State,
-    name: &String,
+    request: &v1::StartMoveRequest,
     target: NodeId,
     ids: &mut dyn IdSource,
 ) -> Result<Wish, Status> {
-    let Some(binding) = state.binding(name) else {
-        let hint = match volumes::copies(state, name).first() {
-            Some(node) => {
-                format!("bind it first: weft volume bind {name} {}", node_name(state, *node))
-            }
-            None => "weft volume ls --cluster".to_owned(),
-        };
-        return Err(hinted(
-            Code::NotFound,
-            format!("volume {name} is not bound to a node"),
-            Some(&hint),
-        ));
-    };
-    match state.move_of(name) {
+    let name = &request.volume;
+    let binding = volumes::choices::to_move(state, name, &request.service)
+        .map_err(|obstacle| super::bindings::refusal(state, name, &obstacle))?;
+    match state.move_of(name).filter(|it| [it.spec.source, it.spec.target].contains(&binding.node))
+    {
         Some(found) if found.spec.target == target => return Ok(Wish::UnderWay(found.id)),
         Some(found) => {
             let message =
@@ -268,7 +259,7 @@ fn why_it_stays(state: &State, task: &Task) -> Option<String> {
     let name = task.name();
     match volumes::home(state, state.service(task.service)?, task.slot) {
         Home::Node { volume, node }
-            if task.node == Some(node) && state.binding(&volume).is_none() =>
+            if task.node == Some(node) && state.binding_on(&volume, node).is_none() =>
         {
             Some(format!("{name} stays with volume {volume}, which is not bound"))
         }

@@ -3,10 +3,7 @@
 use std::collections::BTreeSet;
 
 use tonic::{Request, Response};
-use weft_manager_controller::{
-    crowding, release,
-    volumes::{apart, forks},
-};
+use weft_manager_controller::{crowding, release, volumes::forks};
 use weft_manager_health::{self as health, Problem, Severity, Subject, node::Standing};
 use weft_model::{State, Time, object::VacantRoute, spec::Role, stack};
 use weft_proto::{
@@ -66,10 +63,8 @@ fn is_for_user(problem: &Problem, visible: &State) -> bool {
         }
         "path" | "cluster" => true,
         "route" if problem.cause == VACANT => visible.route(&problem.subject.name).is_ok(),
-        "hazard" => services.any(|service| {
-            visible.hazards(service).iter().any(|(text, _)| *text == problem.text)
-                || apart::hazards(visible, service).iter().any(|found| found.reason == problem.text)
-        }),
+        "hazard" => services
+            .any(|service| visible.hazards(service).iter().any(|(text, _)| *text == problem.text)),
         _ => services.next().is_some(),
     }
 }
@@ -203,16 +198,9 @@ fn of_certificates_and_volumes(state: &State, now: Time) -> Vec<Problem> {
         );
         Some(Problem { patience: Problem::PLANNED, ..problem })
     });
-    let of_writers = state.services().flat_map(|service| {
-        apart::hazards(state, service).into_iter().map(|found| {
-            let subject = Subject::new("hazard", &service.spec.name).of(service.id);
-            subject.problem("writers", Severity::Warning, found.reason, found.hint)
-        })
-    });
     of_routes
         .chain(of_volumes)
         .chain(of_members)
-        .chain(of_writers)
         .chain(of_releases(state))
         .chain(state.vacant_routes().map(|vacant| of_vacant_route(vacant)))
         .collect()

@@ -21,6 +21,11 @@ pub(super) async fn run(
         let service = resolve::service(state, &request.service)?;
         let mut earlier = target(&service)?.clone();
         let mut notices = rollback::adapt(state, &mut earlier, restrictions);
+        notices.extend(weft_manager_controller::release::keep_shared_secrets(
+            state,
+            &service,
+            &mut earlier,
+        ));
         notices.extend(state.leave_moved_routes(&mut earlier, &|_| true));
         notices.extend(route_certificates::keep_working(
             state,

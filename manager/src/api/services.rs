@@ -50,7 +50,8 @@ impl ServiceService for Api {
         let name = named(request.get_ref())?;
         let images =
             complete::Images::new(self.manager()?, origin_of(&request).ok(), name.as_ref());
-        let CreateServiceRequest { spec, lookup, deployed_with, .. } = request.into_inner();
+        let CreateServiceRequest { spec, lookup, deployed_with, keep_rules, .. } =
+            request.into_inner();
         let mut wire = spec.unwrap_or_default();
         let completed =
             images.complete_service(&mut wire, lookup.unwrap_or_default(), None).await?;
@@ -58,7 +59,15 @@ impl ServiceService for Api {
         let manager =
             self.manager()?.allowing(completed.permission).with_specs_from(origin.clone());
         let choice = |state: &State, ids: &mut dyn IdSource| {
-            create(state, &wire, Source::Command(&origin), ids)
+            let mut command = create(state, &wire, Source::Command(&origin), ids)?;
+            if let Command::CreateService { spec, .. } = &mut command
+                && keep_rules
+                && spec.rules == Default::default()
+                && let Some(former) = access::latest_spec(state, spec)
+            {
+                Arc::make_mut(spec).rules = former.rules.clone();
+            }
+            Ok(command)
         };
         let (id, state) = manager.decide(name, choice).await?;
         if let Ok(service) = resolve::service(&state, &id) {
@@ -181,10 +190,22 @@ impl ServiceService for Api {
     ) -> Answer<RemoveServiceResponse> {
         let manager = self.manager()?;
         let name = named(request.get_ref())?;
-        let RemoveServiceRequest { service, keep_routes, .. } = request.into_inner();
+        let RemoveServiceRequest { service, keep_routes, refuse_if_routed, .. } =
+            request.into_inner();
         let mut notices = Vec::new();
         let choice = |state: &State, _: &mut dyn IdSource| {
             let service = resolve::service(state, &service)?;
+            if let Some(route) = state.served_routes(&service).first().filter(|_| refuse_if_routed)
+            {
+                let message =
+                    format!("service {} stays, because it serves route {route}", service.spec.name);
+                let hint = format!(
+                    "move the route, and prune again: weft route create --replace {route} SERVICE:{}; or end it: \
+                     weft route rm {route}",
+                    route.port
+                );
+                return Err(hinted(Code::FailedPrecondition, message, Some(&hint)));
+            }
             notices = notices::of_removed_service(&service);
             let id = service.id;
             Ok(match keep_routes && !service.spec.routes.is_empty() && state.has_latest_level() {

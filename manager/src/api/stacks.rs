@@ -181,7 +181,17 @@ impl StackService for Api {
             &request.get_ref().stack,
             &manager.core.broken_releases(&state),
         )?;
-        Ok(Response::new(v1::StackHistoryResponse { releases }))
+        let heirs = state.stack_services(&request.get_ref().stack);
+        let moves = heirs.flat_map(|heir| {
+            let own = state.route_moves().filter(|(_, moving)| moving.to == heir.spec.name);
+            own.map(move |(route, moving)| (route, moving, heir))
+        });
+        let mut answer = v1::StackHistoryResponse { releases, ..Default::default() };
+        for (route, moving, heir) in moves {
+            answer.rejected_routes.extend(moving.failure(route, heir));
+            answer.routes_are_moving |= state.tasks_of(heir.id).any(|task| task.is_ready());
+        }
+        Ok(Response::new(answer))
     }
 
     async fn rollback(

@@ -244,11 +244,13 @@ pub(super) fn permissions(headers: &HeaderMap) -> Result<BTreeSet<Permission>, S
     let permission = |word| match word {
         access::OPEN_ACCESS => Ok(Permission::OpenAccess),
         access::OVERWRITE_SECRETS => Ok(Permission::OverwriteSecrets),
+        access::SHARE_VOLUMES => Ok(Permission::ShareVolumes),
         _ => Err(Status::invalid_argument(format!(
-            "{}: expected {} or {}",
+            "{}: expected {}, {} or {}",
             access::ALLOW,
             access::OPEN_ACCESS,
-            access::OVERWRITE_SECRETS
+            access::OVERWRITE_SECRETS,
+            access::SHARE_VOLUMES
         ))),
     };
     words.map(permission).collect()

@@ -135,8 +135,12 @@ mod tests {
             as_prune: false,
             request_id: id.clone(),
         };
-        let service =
-            RemoveServiceRequest { service: "a".to_owned(), keep_routes: false, request_id: id };
+        let service = RemoveServiceRequest {
+            service: "a".to_owned(),
+            keep_routes: false,
+            refuse_if_routed: false,
+            request_id: id,
+        };
         assert_eq!(network.encode_to_vec(), service.encode_to_vec());
         assert_ne!(named(&network).unwrap(), named(&service).unwrap());
         assert_eq!(named(&RemoveNetworkRequest::default()).unwrap(), None);

@@ -91,6 +91,12 @@ impl Core {
             .observe_probes(&probes, self.clock.now());
     }
 
+    /// Returns whether tasks of this version of their spec, or of a later one, have answered for a route.
+    pub(crate) fn has_served(&self, route: &Route, spec_version: u64) -> bool {
+        let memory = self.health.memory();
+        memory.sites.get(&route.to_string()).is_some_and(|site| site.was_served_by(spec_version))
+    }
+
     /// Returns the services that are down, and whose present release has never served a page.
     pub(crate) fn broken_releases(&self, state: &State) -> BTreeSet<ServiceId> {
         let memory = self.health.memory();

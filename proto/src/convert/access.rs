@@ -13,6 +13,7 @@ pub const ALLOW: &str = "weft-allow";
 pub const OPEN_ACCESS: &str = "open-access";
 pub const OVERWRITE_SECRETS: &str = "overwrite-secrets";
 
+pub const SHARE_VOLUMES: &str = "share-volumes";
 /// Metadata entry with a name that the calls of one release share.
 pub const BATCH: &str = "weft-batch";
 

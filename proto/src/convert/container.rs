@@ -5,8 +5,8 @@ use std::time::Duration;
 use weft_model::secret::SecretKind;
 use weft_model::spec::{
     Access, CgroupOptions, ContainerSpec, Field, Health, HealthTest, Invalid, Limits, LogConfig,
-    LogDriver, Missing, Mount, Namespace, Propagation, ROOTFS, SCOPE_LABEL, STOP_GRACE, Ulimit,
-    VolumeScope,
+    LogDriver, Missing, Mount, Namespace, PathSharing, Propagation, ROOTFS, SCOPE_LABEL,
+    SHARED_LABEL, STOP_GRACE, Ulimit, VolumeScope,
 };
 
 use super::{secret, value};
@@ -356,8 +356,14 @@ pub fn ulimit_of(wire: &v1::Ulimit) -> Ulimit {
 
 pub fn mount(mount: &Mount) -> v1::Mount {
     match mount {
-        Mount::Bind { source, target, access, missing, propagation } => v1::Mount {
+        Mount::Bind { source, target, access, missing, propagation, sharing } => v1::Mount {
             r#type: "bind".to_owned(),
+            volume_scope: if *sharing == PathSharing::PerNode { "node" } else { "" }.to_owned(),
+            volume_labels: mount
+                .is_shared()
+                .then(|| (SHARED_LABEL.to_owned(), true.to_string()))
+                .into_iter()
+                .collect(),
             source: source.clone(),
             target: target.clone(),
             read_only: *access == Access::ReadOnly,
@@ -418,7 +424,12 @@ fn mount_of(wire: &v1::Mount) -> Result<Mount, Invalid> {
         "bind" => {
             let missing = if make_source { Missing::Make } else { Missing::Refuse };
             let propagation = propagation_of(&propagation)?;
-            Ok(Mount::Bind { source, target, access, missing, propagation })
+            let sharing = match scope_of(&volume_scope)? {
+                VolumeScope::Node => PathSharing::PerNode,
+                _ if labels.get(SHARED_LABEL).is_some_and(|it| it == "true") => PathSharing::Shared,
+                VolumeScope::Cluster => PathSharing::Exclusive,
+            };
+            Ok(Mount::Bind { source, target, access, missing, propagation, sharing })
         }
         "tmpfs" if source.is_empty() => Ok(Mount::Tmpfs {
             target,

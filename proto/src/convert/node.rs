@@ -180,6 +180,8 @@ pub fn description(description: &NodeDescription) -> v1::NodeDescription {
                 given_up,
                 unknown_after: _,
                 owners,
+                ids,
+                other_paths,
             },
         local_networks,
         certificate_expires,
@@ -225,6 +227,8 @@ pub fn description(description: &NodeDescription) -> v1::NodeDescription {
         empty_volumes: empty,
         given_up_volumes: given_up.into_iter().collect(),
         volume_owners: owners,
+        volume_ids: ids.into_iter().map(|(name, id)| (name, id.0)).collect(),
+        other_paths: other_paths.into_iter().collect(),
         local_networks: local_networks.into_iter().collect(),
         certificate_expires_at: certificate_expires.map(value::timestamp),
         plugins: self::plugins(&plugins),
@@ -277,6 +281,8 @@ pub fn description_of(wire: &v1::NodeDescription) -> Result<NodeDescription, Inv
         empty_volumes,
         given_up_volumes,
         volume_owners,
+        volume_ids,
+        other_paths,
         local_networks,
         certificate_expires_at,
         plugins,
@@ -357,6 +363,15 @@ pub fn description_of(wire: &v1::NodeDescription) -> Result<NodeDescription, Inv
             remote: volume_names(remote_volumes)?,
             empty: volumes(&empty_volumes)?,
             given_up: volume_names(given_up_volumes)?,
+            ids: (volume_ids.into_iter().filter(|(name, _)| name.len() <= 255))
+                .map(|(name, id)| (name, weft_model::object::VolumeId(id)))
+                .take(2 * NodeVolumes::MAX)
+                .collect(),
+            other_paths: (other_paths
+                .into_iter()
+                .filter(|path| path.starts_with('/') && path.len() <= 1_024))
+            .take(NodeVolumes::MAX)
+            .collect(),
             owners: volume_owners
                 .into_iter()
                 .filter(|(name, stack)| name.len().max(stack.len()) <= 255)
@@ -452,6 +467,8 @@ mod tests {
             wide_routes: ["10.0.0.0/8".parse().unwrap()].into(),
             volumes: NodeVolumes {
                 filled: [("db".into(), 7)].into(),
+                ids: [("db".into(), weft_model::object::VolumeId(3))].into(),
+                other_paths: ["/mnt/nas".into()].into(),
                 mounted: [("nfs".into(), 9)].into(),
                 defined: ["nfs".into()].into(),
                 global: [("big".into(), "nas".into())].into(),

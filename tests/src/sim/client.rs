@@ -299,6 +299,7 @@ impl Client {
             Call::RemoveService(RemoveServiceRequest {
                 service: name.clone(),
                 keep_routes: false,
+                refuse_if_routed: false,
                 request_id,
             })
         };

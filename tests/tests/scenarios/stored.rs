@@ -69,7 +69,13 @@ fn open(release: &str, restored: usize) {
     let (shown, backup) = (lab.dir().join("shown"), lab.dir().join("restored"));
     let mut lost = Vec::new();
     for file in files(&recorded) {
-        let (old, new) = (read(&recorded, &file), read(&shown, &file));
+        let (mut old, new) = (read(&recorded, &file), read(&shown, &file));
+        // The second of two services with one volume name gets a binding too.
+        if let Value::String(text) = &mut old
+            && file == "bindings.txt"
+        {
+            *text = text.replace("twins h1\n", "twins h1\ntwins h2\n");
+        }
         compare(&file, &old, &new, CHANGING, &mut lost);
     }
     assert!(lost.is_empty(), "the state of {release} has changed:\n{}", lost.join("\n"));

@@ -33,7 +33,7 @@ const SYSTEMD: &str = "/run/systemd/system";
 const END_WITHIN: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(20);
 /// Files of the daemon in directories that may contain other files.
-pub(crate) const IN_STATE_DIR: [&str; 37] = [
+pub(crate) const IN_STATE_DIR: [&str; 38] = [
     "assignments",
     "assignments.changes",
     "assignments.changes.new",
@@ -70,6 +70,7 @@ pub(crate) const IN_STATE_DIR: [&str; 37] = [
     "shared-layers",
     "volumes",
     weft_worker::runtime::volumes::OWN_DISK,
+    weft_worker::runtime::volumes::HOST_PATHS,
     "wireguard",
 ];
 const IN_RUN_DIR: [&str; 19] = [

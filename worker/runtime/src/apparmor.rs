@@ -224,6 +224,7 @@ mod tests {
             access,
             missing: Missing::Refuse,
             propagation: Default::default(),
+            sharing: Default::default(),
         };
         assert_eq!(profile(|_| ()), DEFAULT);
         assert_eq!(profile(|spec| spec.cap_add.push("NET_ADMIN".into())), DEFAULT);

@@ -153,6 +153,7 @@ impl Edits {
                 access: if read_only { Access::ReadOnly } else { Access::ReadWrite },
                 missing: Missing::Refuse,
                 propagation: Propagation::Private,
+                sharing: Default::default(),
             }
         }));
         for hook in list(&edits["hooks"]) {

@@ -274,6 +274,7 @@ mod tests {
             access: Access::ReadWrite,
             missing: Missing::Refuse,
             propagation: Default::default(),
+            sharing: Default::default(),
         };
         config.spec.mounts = ["/app/data/x", "/etc", "/etc/hosts", "/app"].map(bind).into();
         config.spec.mounts.push(Mount::Tmpfs {

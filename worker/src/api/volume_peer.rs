@@ -159,8 +159,10 @@ mod tests {
     #[test]
     fn only_the_target_gets_a_volume_and_only_until_the_switch() {
         let [source, target, other] = [1, 2, 3].map(|byte| NodeId::from_bytes([byte; 32]));
-        let (id, mark) =
-            (MoveId::from_bytes([4; 32]), VolumeMark { generation: 1, stage: VolumeStage::Marked });
+        let (id, mark) = (
+            MoveId::from_bytes([4; 32]),
+            VolumeMark { generation: 1, stage: VolumeStage::Marked, id: Default::default() },
+        );
         let own = NodeItem {
             id: source,
             role: weft_model::spec::Role::Worker,

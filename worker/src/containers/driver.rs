@@ -249,6 +249,7 @@ impl ContainerDriver {
         initial: HealthState,
     ) -> Option<Result<Exit, Error>> {
         let runtime = &self.context.runtime;
+        host_paths::record(&spec.mounts, &self.context.volumes);
         let (mut health, _checks) = health::watch(runtime, &self.id, spec.health.as_ref(), initial);
         let mut exit = runtime.wait(&self.id);
         loop {

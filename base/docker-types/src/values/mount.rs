@@ -55,6 +55,7 @@ pub fn volume(text: &str) -> Result<v1::Mount, ValueError> {
 pub fn mount(text: &str) -> Result<v1::Mount, ValueError> {
     let mut mount = v1::Mount { r#type: "volume".into(), ..Default::default() };
     let (mut of_volume, mut of_tmpfs) = (None, None);
+    let mut of_data = None;
     for part in &fields(text)? {
         let (key, value) = part.split_once('=').unwrap_or((part, "true"));
         match key {
@@ -71,13 +72,13 @@ pub fn mount(text: &str) -> Result<v1::Mount, ValueError> {
             "volume-driver" => mount.volume_driver = plugin(value)?,
             "scope" => {
                 mount.volume_scope = scope(value)?;
-                of_volume = Some(key.to_owned());
+                of_data = Some(key.to_owned());
             }
             "shared" => {
                 mount
                     .volume_labels
                     .insert(weft_model::spec::SHARED_LABEL.into(), boolean(value)?.to_string());
-                of_volume = Some(key.to_owned());
+                of_data = Some(key.to_owned());
             }
             "bind-propagation" => mount.propagation = value.into(),
             "consistency" => {}
@@ -91,7 +92,7 @@ pub fn mount(text: &str) -> Result<v1::Mount, ValueError> {
     }
     let other = match mount.r#type.as_str() {
         "volume" => of_tmpfs,
-        "tmpfs" => of_volume,
+        "tmpfs" => of_volume.or(of_data),
         "bind" => of_volume.or(of_tmpfs),
         other => {
             return Err(ValueError::Unsupported(format!(

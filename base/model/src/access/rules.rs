@@ -1,6 +1,6 @@
 //! Access between services, and from them to the outside.
 
-use super::{Guard, Opening, predecessors, some_of};
+use super::{Guard, Opening, predecessors, some_of, with_rules_of_removed};
 use crate::{
     NetworkId, State,
     spec::{
@@ -32,6 +32,9 @@ fn accepted(state: &State, spec: &ServiceSpec, network: NetworkId) -> Option<Vec
 
 /// Returns what the `new` service allows beyond the `old` one. Each text is the end of a sentence.
 fn compare(before: &State, old: &ServiceSpec, after: &State, new: &ServiceSpec) -> Vec<Opening> {
+    let with_removed = (old.rules != new.rules)
+        .then(|| ServiceSpec { rules: with_rules_of_removed(before, old, new), ..old.clone() });
+    let old = with_removed.as_ref().unwrap_or(old);
     let opening = |guard, text, is_stated| Opening { is_stated, ..Opening::new(guard, new, text) };
     let mut found =
         Vec::from_iter(wider(&old.rules, &new.rules).into_iter().map(|(guard, text)| {

@@ -16,7 +16,7 @@ impl State {
     ) -> impl Iterator<Item = (&'a String, &'a u64)> {
         let NodeVolumes { filled, empty, .. } = &node.description.volumes;
         let all = filled.iter().chain(empty);
-        all.filter(|(name, _)| self.binding(name).is_none_or(|it| it.node != node.id))
+        all.filter(|(name, _)| self.binding_on(name, node.id).is_none())
     }
 
     pub fn copies_on(&self, node: &Node) -> BTreeMap<String, CopyStatus> {
@@ -28,44 +28,19 @@ impl State {
 
     fn copy_status(&self, node: &Node, name: &str, generation: u64) -> Option<CopyStatus> {
         let moved = name.rsplit_once(NodeVolumes::MOVED).map(|(stem, _)| stem);
-        let (binding, is_forgotten) =
-            (self.binding(moved.unwrap_or(name)), self.is_forgotten(name, node.id));
+        let is_forgotten = self.is_forgotten(name, node.id);
         let is_former = moved.is_some() || (is_forgotten && generation > 0);
-        if is_former && binding.is_some_and(|it| !self.replaces(it, generation)) {
+        let id = node.description.volumes.ids.get(name);
+        let mut successors = self.volumes_named(moved.unwrap_or(name)).filter(|volume| {
+            volume.mark.generation > generation || id.is_none_or(|id| *id == volume.mark.id)
+        });
+        if is_former && successors.any(|it| !self.replaces(it, generation)) {
             return Some(CopyStatus::Needed);
         }
-        // A service that can run nowhere else takes such a copy into use again.
-        let is_pinned = |service: &Service| {
-            let constraints = &service.spec.placement.constraints;
-            let allows = |node: &Node| constraints.iter().all(|constraint| constraint.allows(node));
-            !constraints.is_empty()
-                && self.would_mount(service, node, name)
-                && self.nodes().all(|other| other.id == node.id || !allows(other))
-        };
-        if is_forgotten && !self.services().any(|service| is_pinned(service)) {
+        if is_forgotten {
             return Some(CopyStatus::GivenUp(generation));
         }
-        self.services()
-            .any(|service| self.would_mount(service, node, name) || self.lacks_copy(service, name))
-            .then_some(CopyStatus::Needed)
-    }
-
-    /// Returns whether the constraints of a service exclude every copy of a volume that it mounts, as
-    /// after its label has moved. Any of the copies may then be its own.
-    fn lacks_copy(&self, service: &Service, volume: &str) -> bool {
-        let constraints = &service.spec.placement.constraints;
-        let is_mounted = service.spec.container.mounts.iter().any(|mount| {
-            matches!(mount, Mount::Volume { name, scope: VolumeScope::Cluster, .. } if name == volume)
-        });
-        let has_usable_copy = |node: &Node| {
-            let has_copy = node.description.volumes.filled.contains_key(volume)
-                || self.binding(volume).is_some_and(|binding| binding.node == node.id);
-            has_copy && constraints.iter().all(|constraint| constraint.allows(node))
-        };
-        is_mounted
-            && service.spec.mode.replicas().is_some()
-            && !constraints.is_empty()
-            && !self.nodes().any(|node| has_usable_copy(node))
+        self.services().any(|it| self.would_mount(it, node, name)).then_some(CopyStatus::Needed)
     }
 
     /// Returns whether the node of a binding is seen to have a later copy than this generation.
@@ -77,12 +52,8 @@ impl State {
     }
 
     fn would_mount(&self, service: &Service, node: &Node, volume: &str) -> bool {
-        let allows =
-            |node: &Node| service.spec.placement.constraints.iter().all(|it| it.allows(node));
-        let follows_binding = || {
-            let bound = self.binding(volume).and_then(|it| self.node(it.node));
-            service.spec.mode.replicas().is_some() && bound.is_some_and(|node| allows(node))
-        };
+        let has_claim =
+            || self.volumes_named(volume).any(|it| it.is_claimed_by(&service.spec.name));
         let value = |field: &str| match field {
             ".Service.ID" => Some(service.id.to_string()),
             ".Service.Name" => Some(service.spec.name.clone()),
@@ -97,6 +68,6 @@ impl State {
             };
             name == volume || name.contains("{{") && crate::fields::expand(name, value) == volume
         });
-        is_mounted && allows(node) && !follows_binding()
+        is_mounted && !has_claim()
     }
 }

@@ -1,8 +1,10 @@
 //! A route that passes from one service to another.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
-use crate::time::Time;
+use crate::{spec::rules::Rule, time::Time};
 
 /// While it lasts, both services have the route in their specs, and this tells which one serves it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,6 +20,10 @@ pub struct RouteMove {
     /// Set if `to` has failed. The route stays with `from` until `to` has another spec, or is deployed again.
     #[serde(default)]
     pub rejected: Option<Rejection>,
+    /// The accept rules that named `from` when the move began, by the service that had them. They
+    /// hold while that service accepts `to`, because a renamed service serves until its route has moved.
+    #[serde(default)]
+    pub access: BTreeMap<String, Vec<Rule>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +42,15 @@ impl RouteMove {
     pub fn rejection_of(&self, heir: &super::Service) -> Option<&str> {
         let rejection = self.rejected.as_ref().filter(|_| self.to == heir.spec.name)?;
         (rejection.spec_version == heir.spec_version).then_some(&rejection.cause)
+    }
+
+    /// Returns the message for a route that `heir` does not get.
+    pub fn failure(&self, route: &str, heir: &super::Service) -> Option<String> {
+        let Self { from, to, .. } = self;
+        Some(format!(
+            "route {route} stays with {from}, because {to} has failed: {}",
+            self.rejection_of(heir)?
+        ))
     }
 
     pub fn concerns(&self, service: &str) -> bool {

@@ -8,51 +8,52 @@ use std::{
 use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher24;
 
-use super::Meta;
+use super::{
+    Meta,
+    stamp::{Stamp, VolumeId, VolumeMark},
+};
 use crate::{
     id::{NodeId, TaskId},
     schema::is_default,
 };
 
-/// The node on which the tasks that mount a volume run.
+/// A volume, or a written directory of a host, with the node that has its data. A node has one of each name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeBinding {
+    /// For a directory, its absolute path.
     pub name: String,
     pub meta: Meta,
     pub node: NodeId,
     /// Name of the node, kept after the node is removed.
     pub hostname: String,
+    /// For a directory, which has no stamp: the node's [`super::NodeDescription::machine`]. It finds the
+    /// host if that joins again.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub machine: String,
     pub mark: VolumeMark,
     /// The tasks that were told to write the mark, until one is known to have done so.
     pub markers: BTreeSet<TaskId>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub claims: BTreeSet<Claim>,
 }
 
-/// The mark that a node must find on its disk before a task gets a bound volume.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct VolumeMark {
-    /// Greater than that of every earlier binding of the name. The node stores it with the volume.
-    pub generation: u64,
-    pub stage: VolumeStage,
+/// A slot that has been given a volume, and gets no other of that name. It outlasts its service.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Claim {
+    pub service: String,
+    pub slot: u32,
+    /// Empty if the service is of none.
+    pub stack: String,
 }
 
-/// Known state of a bound volume.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum VolumeStage {
-    /// The volume need not exist yet. The binding ends if no task gets as far as creating it.
-    Reserved,
-    /// The volume exists, with any generation.
-    Adopted,
-    /// The volume exists, with the generation of the binding.
-    Marked,
-}
+impl VolumeBinding {
+    pub fn is_path(&self) -> bool {
+        self.name.starts_with('/')
+    }
 
-/// The managers' verdict on a volume that is not bound to the node that has it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum CopyStatus {
-    /// A service would mount it, or it may be the last copy.
-    Needed,
-    /// The copy of this generation has been replaced by one on another node, or forgotten.
-    GivenUp(u64),
+    pub fn is_claimed_by(&self, service: &str) -> bool {
+        self.claims.iter().any(|claim| claim.service == service)
+    }
 }
 
 /// The named volumes of a node that matter to the placement of tasks.
@@ -91,6 +92,12 @@ pub struct NodeVolumes {
     /// The stack for which each of the `filled` and `empty` volumes was created, or an empty text.
     #[serde(default, skip_serializing_if = "is_default")]
     pub owners: BTreeMap<String, String>,
+    /// The IDs in the stamps of the `filled` and `empty` volumes.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub ids: BTreeMap<String, VolumeId>,
+    /// The written paths that are no directories of the node's disks: files, sockets, devices and shares.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub other_paths: BTreeSet<String>,
 }
 
 impl NodeVolumes {
@@ -103,6 +110,12 @@ impl NodeVolumes {
     /// Returns the generation of a volume on the node's disk.
     pub fn generation(&self, name: &str) -> Option<u64> {
         self.filled.get(name).or(self.empty.get(name)).copied()
+    }
+
+    /// Enters the parts of a stamp other than its generation.
+    pub fn note_stamp(&mut self, name: &str, stamp: Stamp) {
+        self.given_up.extend(stamp.given_up.then(|| name.to_owned()));
+        self.ids.extend(stamp.id.is_known().then(|| (name.to_owned(), stamp.id)));
     }
 
     /// Returns whether the options of a local volume mount a network file system.

@@ -214,19 +214,6 @@ impl ContainerSpec {
         entrypoint.chain(&self.args).cloned().collect()
     }
 
-    /// Returns the name of the image without its registry, path, tag and digest.
-    pub fn image_name(&self) -> &str {
-        let last = self.image.rsplit('/').next().unwrap_or_default();
-        last.split([':', '@']).next().unwrap_or_default()
-    }
-
-    /// Compares what stays the same through a rename of the service and an upgrade of its image.
-    pub fn has_program_of(&self, other: &Self) -> bool {
-        self.image_name() == other.image_name()
-            && self.entrypoint == other.entrypoint
-            && self.args == other.args
-    }
-
     /// Returns the versions of the container's secrets and configs.
     pub fn secret_versions(&self) -> impl Iterator<Item = SecretVersion> {
         self.secrets.iter().filter_map(|usage| usage.version)

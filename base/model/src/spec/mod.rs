@@ -44,12 +44,12 @@ pub use constraint::{Affinity, Constraint};
 pub use container::{AfterExit, ContainerSpec, HOSTNAME_MAX, STOP_GRACE};
 pub use field::Field;
 pub use health::{Health, HealthTest};
-pub use host_paths::host_paths;
+pub use host_paths::{data_paths, host_paths, path_of};
 pub use image::{OCI_LAYOUT, ROOTFS};
 pub use log::{LogConfig, LogDriver, Rotation};
 pub use mount::{
-    Access, Missing, Mount, Propagation, SCOPE_LABEL, SHARED_LABEL, ULIMITS, Ulimit, VolumeScope,
-    cdi_name, check_volume_driver, check_volume_name, unnamed_volume_warning,
+    Access, Missing, Mount, PathSharing, Propagation, SCOPE_LABEL, SHARED_LABEL, ULIMITS, Ulimit,
+    VolumeScope, cdi_name, check_volume_driver, check_volume_name, unnamed_volume_warning,
 };
 pub use name::{check_device, check_label_count, check_name, check_new_device, escape};
 pub use named_port::NamedPort;

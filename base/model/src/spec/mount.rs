@@ -14,6 +14,42 @@ const VOLUME_NAME_MAX: usize = 255;
 pub const SCOPE_LABEL: &str = "weft.scope";
 /// Label of a volume that several tasks may write at once, with the value `true`.
 pub const SHARED_LABEL: &str = "weft.shared";
+
+/// What a written directory of a host is to the tasks of a service.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PathSharing {
+    /// The data of one slot, which holds it on its node.
+    #[default]
+    Exclusive,
+    /// Like that, but several tasks may write it at once.
+    Shared,
+    /// Whatever each node has there, such as logs.
+    PerNode,
+}
+
+impl Mount {
+    /// Returns a bind mount with the default options.
+    pub fn bind(source: &str, target: &str, access: Access) -> Self {
+        Self::Bind {
+            source: source.to_owned(),
+            target: target.to_owned(),
+            access,
+            missing: Missing::default(),
+            propagation: Propagation::default(),
+            sharing: PathSharing::default(),
+        }
+    }
+
+    /// Returns whether the user lets several tasks write it at once.
+    pub fn is_shared(&self) -> bool {
+        match self {
+            Self::Volume { labels, .. } => labels.get(SHARED_LABEL).is_some_and(|it| it == "true"),
+            Self::Bind { sharing, .. } => *sharing == PathSharing::Shared,
+            Self::Tmpfs { .. } => false,
+        }
+    }
+}
+
 /// Resources of setrlimit(2), as Docker names them.
 pub const ULIMITS: [&str; 15] = [
     "core",
@@ -47,6 +83,8 @@ pub enum Mount {
         missing: Missing,
         #[serde(default, skip_serializing_if = "is_default")]
         propagation: Propagation,
+        #[serde(default, skip_serializing_if = "is_default")]
+        sharing: PathSharing,
     },
     /// A file system in memory.
     Tmpfs {

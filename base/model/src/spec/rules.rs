@@ -187,6 +187,11 @@ impl Rule {
         }
     }
 
+    /// Like [`Self::has_name`], without wildcards.
+    pub fn names_only(&self, name: &str) -> bool {
+        matches!(&self.peer, RulePeer::Name(own) if own.eq_ignore_ascii_case(name))
+    }
+
     /// Returns whether queries for a name are forwarded. A rule for all addresses would be of
     /// little use without names.
     pub fn resolves(&self, name: &str) -> bool {

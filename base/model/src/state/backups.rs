@@ -32,7 +32,7 @@ impl State {
     pub(super) fn keep_backups(&mut self, id: NodeId) {
         let Some(node) = self.node(id) else { return };
         let mut kept = self.backups_with([&**node]);
-        kept.retain(|name, _| name == NodeHealth::CLUSTER_STATE || self.binding(name).is_some());
+        kept.retain(|name, _| name == NodeHealth::CLUSTER_STATE || self.is_bound(name));
         for times in kept.values_mut() {
             *times = times.iter().rev().take(NodeHealth::BACKUPS_KEPT).copied().collect();
         }

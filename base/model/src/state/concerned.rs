@@ -33,6 +33,7 @@ impl State {
     /// Returns the attachments whose items may differ in `next`; `None` if all may.
     pub fn changed_members(&self, next: &Self) -> Option<BTreeSet<crate::AttachmentId>> {
         if self.level != next.level
+            || self.route_moves != next.route_moves
             || !self.has_same_cluster(next)
             || !self.changed_nodes(next).is_empty()
             || !differences(self.externals.iter(), next.externals.iter()).is_empty()

@@ -6,6 +6,7 @@ use super::State;
 use crate::{
     command::Applied,
     object::{HostBinding, Node},
+    spec::Access,
 };
 
 impl State {
@@ -18,10 +19,13 @@ impl State {
         self.host_bindings.get(service).map(|binding| &**binding)
     }
 
-    /// Returns the node of a binding, or after its removal the one that has its name.
+    /// Returns the node of a binding. After its removal, a server with its name has the same devices and
+    /// sockets, but not its data.
     pub fn bound_host(&self, binding: &HostBinding) -> Option<&Arc<Node>> {
-        self.node(binding.node)
-            .or_else(|| self.nodes().find(|node| node.description.hostname == binding.hostname))
+        let has_data = binding.paths.values().any(|access| *access == Access::ReadWrite);
+        self.node(binding.node).or_else(|| {
+            self.nodes().find(|node| !has_data && node.description.hostname == binding.hostname)
+        })
     }
 
     pub(super) fn bind_host(&mut self, service: &str, binding: Option<&HostBinding>) -> Applied {

@@ -1,11 +1,9 @@
 //! Who owns a volume, and which services share it on purpose.
 
-use std::collections::BTreeSet;
-
 use super::State;
 use crate::{
     Rejected,
-    spec::{Access, Mount, SHARED_LABEL, ServiceSpec, VolumeScope},
+    spec::{Access, Mount, ServiceSpec, VolumeScope},
     stack,
     team::GRANTED,
 };
@@ -33,24 +31,9 @@ fn usages(spec: &ServiceSpec) -> impl Iterator<Item = Usage<'_>> {
             writes: *access == Access::ReadWrite
                 && *scope == VolumeScope::Cluster
                 && !spec.mode.is_job(),
-            is_shared: labels.get(SHARED_LABEL).is_some_and(|value| value == "true"),
+            is_shared: mount.is_shared(),
         })
     })
-}
-
-/// Returns the volumes that both write, and that neither marks as shared.
-fn written_by_both<'a>(
-    one: &'a ServiceSpec,
-    other: &'a ServiceSpec,
-) -> impl Iterator<Item = &'a str> {
-    let written = |spec| {
-        usages(spec).filter(|usage| usage.writes && !usage.is_shared).map(|usage| usage.name)
-    };
-    written(one).filter(move |name| written(other).any(|theirs| theirs == *name))
-}
-
-fn runs(spec: &ServiceSpec) -> bool {
-    spec.mode.replicas() != Some(0)
 }
 
 impl State {
@@ -81,15 +64,8 @@ impl State {
         mounted.filter_map(|other| other.claim).chain(recorded).find(|stack| *stack != own)
     }
 
-    /// Checks that a spec takes no volume of others, and returns its rivals. `is_companion` tells the
-    /// services that are deployed together with it, or that can never run on the same node.
-    /// `had_own_copy` tells those beside which the present spec writes another volume of the name.
-    pub fn claim_volumes(
-        &self,
-        spec: &ServiceSpec,
-        is_companion: &dyn Fn(&ServiceSpec) -> bool,
-        had_own_copy: &dyn Fn(&ServiceSpec) -> bool,
-    ) -> Result<BTreeSet<String>, Rejected> {
+    /// Checks that a spec takes no volume of another stack.
+    pub fn check_volume_owners(&self, spec: &ServiceSpec) -> Result<(), Rejected> {
         let present = self.service_named(&spec.name).map(|service| &*service.spec);
         // `State::permit` does this for users.
         for usage in usages(spec).filter(|_| self.grant().is_none()) {
@@ -104,34 +80,7 @@ impl State {
                 });
             }
         }
-
-        let mut rivals = BTreeSet::new();
-        let has_volumes = usages(spec).next().is_some();
-        let others = self.services().take_while(|_| has_volumes).map(|service| &*service.spec);
-        for other in others.filter(|other| other.name != spec.name) {
-            for volume in written_by_both(spec, other).filter(|_| !is_companion(other)) {
-                let before = present
-                    .filter(|present| usages(present).any(|old| old.name == volume && old.writes))
-                    .filter(|_| !had_own_copy(other));
-                if before.is_some_and(|before| !before.is_rival_of(other)) {
-                    continue;
-                }
-                if runs(spec) && runs(other) && !before.is_some_and(runs) {
-                    return Err(Rejected::Forbidden {
-                        what: format!(
-                            "{} would write volume {volume} beside {}",
-                            spec.name, other.name
-                        ),
-                        why: "they are not deployed together".to_owned(),
-                        hint: remedy(spec, other),
-                    });
-                }
-                if !other.rivals.contains(&spec.name) {
-                    rivals.insert(other.name.clone());
-                }
-            }
-        }
-        Ok(rivals)
+        Ok(())
     }
 
     /// Describes the volumes that a service shares by accident, each with a hint.
@@ -143,12 +92,17 @@ impl State {
             .filter_map(|name| self.service_named(name))
             .map(|service| &service.spec)
         {
-            for volume in written_by_both(spec, other).filter(|_| runs(spec) && runs(other)) {
+            let is_common = |name: &&str| {
+                let mut volumes = self.volumes_named(name);
+                volumes.any(|it| it.is_claimed_by(&spec.name) && it.is_claimed_by(&other.name))
+            };
+            let common = spec.written_with(other).filter(is_common);
+            for volume in common.filter(|_| spec.wants_tasks() && other.wants_tasks()) {
                 let text = format!(
                     "{} and {} both write volume {volume}, but were not deployed together",
                     spec.name, other.name
                 );
-                all.push((text, remedy(spec, other)));
+                all.push((text, spec.remedy_for_rival(other)));
             }
         }
         for usage in usages(spec).filter(|_| self.grant().is_none()) {
@@ -170,19 +124,34 @@ impl ServiceSpec {
     pub fn is_rival_of(&self, other: &Self) -> bool {
         self.rivals.contains(&other.name) || other.rivals.contains(&self.name)
     }
-}
 
-fn remedy(spec: &ServiceSpec, other: &ServiceSpec) -> String {
-    let name = &other.name;
-    match stack::name(&spec.labels) {
-        None => format!(
-            "if both may write it, add shared=true to --mount; otherwise: weft service rm {name}"
-        ),
-        Some(_) => {
-            let flag = if spec.in_project { "--remove-orphans" } else { "--prune" };
-            format!(
-                "to replace {name}: weft service rm {name}, or deploy with {flag}; if both may write it, mark it with `x-weft-shared: true`, or for Docker's client with the label `{SHARED_LABEL}: \"true\"`"
-            )
+    pub fn wants_tasks(&self) -> bool {
+        self.mode.replicas() != Some(0)
+    }
+
+    /// Returns the names of the volumes that it writes and does not mark as shared, with their templates.
+    pub fn exclusive_volumes(&self) -> impl Iterator<Item = &str> {
+        usages(self).filter(|usage| usage.writes && !usage.is_shared).map(|usage| usage.name)
+    }
+
+    /// Returns the volumes that both write, and that neither marks as shared.
+    pub fn written_with<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a str> {
+        self.exclusive_volumes().filter(|name| other.exclusive_volumes().any(|it| it == *name))
+    }
+
+    pub fn remedy_for_rival(&self, other: &Self) -> String {
+        let name = &other.name;
+        match stack::name(&self.labels) {
+            None => format!(
+                "if both may write it, add shared=true to --mount; otherwise: weft service rm {name}"
+            ),
+            Some(_) => {
+                let flag = if self.in_project { "--remove-orphans" } else { "--prune" };
+                format!(
+                    "to replace {name}: weft service rm {name}, or deploy with {flag}; if both may write it, mark it with `x-weft-shared: true`, or for Docker's client with the label `{}: \"true\"`",
+                    crate::spec::SHARED_LABEL
+                )
+            }
         }
     }
 }

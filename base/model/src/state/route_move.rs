@@ -1,12 +1,12 @@
 //! Routes that two services have, while one hands them to the other.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use super::State;
 use crate::{
     command::Applied,
     object::{RouteMove, Service},
-    spec::{Route, ServiceSpec},
+    spec::{Route, ServiceSpec, rules::Rule},
 };
 
 impl State {
@@ -37,6 +37,28 @@ impl State {
         let Some(moving) = self.route_move(route) else { return Some(route) };
         let next = self.service_named(&moving.to).and_then(|heir| heir.spec.route_like(route));
         (moving.serving() == service.spec.name).then(|| next.unwrap_or(route))
+    }
+
+    /// Returns the value for [`RouteMove::access`] of a move that begins.
+    pub fn access_of(&self, from: &str) -> BTreeMap<String, Vec<Rule>> {
+        let of_service = |service: &Arc<Service>| {
+            let rules = service.spec.rules.accept.iter().flatten();
+            let own = Vec::from_iter(rules.filter(|rule| rule.names_only(from)).cloned());
+            (!own.is_empty()).then(|| (service.spec.name.clone(), own))
+        };
+        self.services().filter_map(of_service).collect()
+    }
+
+    /// Returns the rules by which a service still accepts those that hand their routes over.
+    pub(super) fn rules_for_leavers<'a>(
+        &'a self,
+        spec: &'a ServiceSpec,
+    ) -> impl Iterator<Item = &'a Rule> {
+        let accepts =
+            |name: &str| spec.rules.accept.iter().flatten().any(|rule| rule.has_name(name));
+        let moves =
+            self.route_moves.values().filter(move |it| accepts(&it.to) && !accepts(&it.from));
+        moves.filter_map(|moving| moving.access.get(&spec.name)).flatten()
     }
 
     /// Returns the routes that a service serves, each with the port of its own tasks.

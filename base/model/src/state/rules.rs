@@ -67,6 +67,7 @@ impl State {
             earlier.map_or_else(|| spec.rules.clone(), |it| it.rules.union(&spec.rules));
         if let Some(accept) = &mut rules.accept {
             accept.extend(self.device_rules(&task.service_name));
+            accept.extend(self.rules_for_leavers(spec).cloned());
         }
         rules.is_enforced().then(|| Arc::new(rules))
     }

@@ -14,9 +14,9 @@ use crate::{
 /// Number of removed stacks whose histories are kept.
 const REMOVED_KEPT: usize = 50;
 
-/// No rollback of a stack returns to an earlier content of a secret.
+/// No rollback of a stack undoes a restart, or returns to an earlier content of a secret.
 fn unrotated(spec: &ServiceSpec) -> ServiceSpec {
-    let mut spec = spec.clone();
+    let mut spec = ServiceSpec { force_update: 0, ..spec.clone() };
     let secrets = spec.container.secrets.iter_mut().filter(|it| it.kind == SecretKind::Secret);
     secrets.for_each(|usage| usage.version = None);
     spec

@@ -123,7 +123,8 @@ impl State {
                 );
             }
         }
-        for (name, binding) in self.bindings.iter().filter(|(name, _)| {
+        for (name, binding) in self.bindings.iter().filter(|(_, volume)| {
+            let name = &volume.name;
             grant.allows(
                 Right::Read,
                 self.volume_owner(name).or_else(|| self.owner_by_name(name, grant)),

@@ -10,7 +10,10 @@ use super::{
 use crate::{
     command::Applied,
     id::{MoveId, NodeId},
-    object::{Meta, MoveProgress, MoveSpec, MoveStage, Task, VolumeMark, VolumeMove, VolumeStage},
+    object::{
+        Meta, MoveProgress, MoveSpec, MoveStage, Task, VolumeBinding, VolumeMark, VolumeMove,
+        VolumeStage,
+    },
     rejected::Rejected,
 };
 
@@ -32,14 +35,21 @@ impl State {
             .find(|it| it.stage < MoveStage::Arrived && it.spec.volumes.contains_key(volume))
     }
 
+    /// Like [`Self::move_of`], for one of the volumes of a name.
+    pub fn move_from(&self, volume: &VolumeBinding) -> Option<&Arc<VolumeMove>> {
+        self.move_of(&volume.name).filter(|it| it.spec.source == volume.node)
+    }
+
     /// Returns the failed attempts to take a volume from the node that it is bound to.
     pub fn failed_moves<'a>(
         &'a self,
         volume: &'a str,
+        node: NodeId,
     ) -> impl Iterator<Item = &'a Arc<VolumeMove>> {
-        let bound = self.binding(volume).map(|binding| binding.mark.generation);
+        let bound = self.binding_on(volume, node).map(|binding| binding.mark.generation);
         self.moves().filter(move |it| {
             it.stage == MoveStage::Failed
+                && it.spec.source == node
                 && it.spec.volumes.get(volume).is_some_and(|mark| Some(mark.generation) == bound)
         })
     }
@@ -84,8 +94,8 @@ impl State {
 
     fn is_at_source(&self, spec: &MoveSpec) -> bool {
         spec.volumes.iter().all(|(name, mark)| {
-            self.binding(name)
-                .is_some_and(|it| it.node == spec.source && it.mark.generation == mark.generation)
+            self.binding_on(name, spec.source)
+                .is_some_and(|it| it.mark.generation == mark.generation)
         })
     }
 
@@ -97,10 +107,16 @@ impl State {
             it.stopped = it.stopped.or((to == MoveStage::Stopping).then_some(now));
         });
         if to == MoveStage::Switched {
-            let mark = VolumeMark { generation: found.generation, stage: VolumeStage::Marked };
             for name in found.spec.volumes.keys() {
+                let volume = self.binding_on(name, found.spec.source).cloned();
+                let volume = volume.ok_or_else(|| not_found("volume", name))?;
+                let mark = VolumeMark {
+                    generation: found.generation,
+                    stage: VolumeStage::Marked,
+                    ..volume.mark
+                };
                 self.forget_copies(name, &[found.spec.source].into());
-                self.set_binding(name, found.spec.target, mark, &BTreeSet::new())?;
+                self.set_binding(name, found.spec.target, mark, &BTreeSet::new(), &volume.claims)?;
             }
         }
         Ok(Applied::of(id))
@@ -126,10 +142,14 @@ impl State {
 
     /// Ends the moves of a volume whose binding is replaced. A source that still has its copy keeps
     /// it, because it may be the only one.
-    pub(super) fn end_moves_of(&mut self, volume: &str) {
-        let own = self.moves().filter(|it| it.spec.volumes.contains_key(volume));
+    pub(super) fn end_moves_of(&mut self, volume: &VolumeBinding) {
+        let name = &volume.name;
+        let own = self.moves().filter(|it| {
+            let id = it.spec.volumes.get(name).map(|mark| mark.id);
+            id.is_some_and(|id| !id.is_known() || id == volume.mark.id)
+        });
         for found in own.filter(|it| !it.stage.is_final()).cloned().collect::<Vec<_>>() {
-            self.end_move(&found, &format!("the binding of volume {volume} has changed"));
+            self.end_move(&found, &format!("the binding of volume {name} has changed"));
         }
     }
 

@@ -53,6 +53,7 @@ async fn all(call: &Call) -> Result<Vec<v1::Network>> {
 
 pub async fn list(call: &Call) -> Reply {
     let mut networks = all(call).await?;
+    call.connection.listed.lock().await.networks |= call.filters_by_stack()?;
     networks.retain(lists::networks(&call.query.filters()?)?);
     reply::json(Vec::from_iter(networks.iter().map(|network| format(network, false))))
 }

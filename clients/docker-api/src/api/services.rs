@@ -38,6 +38,7 @@ pub async fn networks(call: &Call) -> Result<Vec<v1::Network>> {
 
 pub async fn list(call: &Call) -> Reply {
     let (mut services, networks) = (all(call).await?, networks(call).await?);
+    call.connection.listed.lock().await.services |= call.filters_by_stack()?;
     services.retain(lists::services(&call.query.filters()?)?);
     let mut services =
         Vec::from_iter(services.iter().map(|it| Service::new(it, View::Api(&networks))));
@@ -99,9 +100,11 @@ pub async fn create(call: &Call) -> Reply {
     let deployed_with = deployed_with(call, &spec).await;
     let batch = call.batch(Some(&spec.name)).await;
     let spec = Some(spec);
-    let answer =
-        rpc!(batch, services.create(CreateServiceRequest { spec, deployed_with, request_id }))
-            .await?;
+    let answer = rpc!(
+        batch,
+        services.create(CreateServiceRequest { spec, deployed_with, request_id, keep_rules: true })
+    )
+    .await?;
     let service = answer.service.unwrap_or_default();
     // `docker stack deploy` does not show the warnings for a new service.
     for notice in &service.notices {
@@ -160,8 +163,13 @@ pub async fn update(call: &Call, name: &str) -> Reply {
 pub async fn remove(call: &Call, name: &str) -> Reply {
     let service = name.to_owned();
     let batch = call.batch(Some(name)).await;
+    let refuse_if_routed = call.connection.listed.lock().await.is_for_prune();
     // Docker's clients know no routes, and so cannot mean to end one.
-    change!(batch, services.remove(RemoveServiceRequest { service, keep_routes: true })).await?;
+    change!(
+        batch,
+        services.remove(RemoveServiceRequest { service, refuse_if_routed, keep_routes: true })
+    )
+    .await?;
     reply::ok()
 }
 
@@ -175,6 +183,11 @@ fn keep_unknown(new: &mut v1::ContainerSpec, old: &v1::ContainerSpec, version: u
                 == (&mount.r#type, &mount.source, &mount.target)
         };
         let Some(before) = old.mounts.iter().find(is_same) else { continue };
+        // No version has Weft's options of a directory.
+        if mount.r#type == "bind" {
+            mount.volume_scope.clone_from(&before.volume_scope);
+            mount.volume_labels.clone_from(&before.volume_labels);
+        }
         if version < 45 && mount.volume_subpath.is_empty() {
             mount.volume_subpath.clone_from(&before.volume_subpath);
         }

@@ -3,8 +3,8 @@
 use weft_model::{NodeId, Service, State, object::HostBinding, stack};
 
 use super::{
-    binding, can_bind,
-    needs::{is_eligible, names_node, needs_host},
+    binding,
+    needs::{is_eligible, names_node},
     recorded,
 };
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
     host_paths::{overlaps, paths, written},
 };
 
-pub(crate) const HINT: &str = "to move the service, copy its files and give it the constraint node.hostname==NODE; \
+pub(crate) const HINT: &str = "to move the service, give it the constraint node.hostname==NODE; \
      if all nodes share the path, give it the deploy label weft.compose.any-node=true";
 
 pub(crate) fn hostname<'a>(state: &'a State, binding: &'a HostBinding) -> &'a str {
@@ -55,7 +55,7 @@ fn of_docker_socket(state: &State, service: &Service) -> Vec<String> {
     let name = &service.spec.name;
     let mut notices = vec![format!(
         "{name} mounts {socket}, which the daemon serves only with the setting docker-socket; it shows no \
-         labels or names of Compose, and a task that is stopped through it cannot be started there"
+         labels or names of Compose"
     )];
     let Some(host) = binding(state, service).and_then(|bound| state.bound_host(bound)) else {
         return notices;
@@ -80,31 +80,13 @@ fn of_docker_socket(state: &State, service: &Service) -> Vec<String> {
 fn of_paths(state: &State, service: &Service) -> Vec<String> {
     let name = &service.spec.name;
     let own = paths(&service.spec.container);
-    let Some(bound) = recorded(state, service) else {
-        let unbound = written(&own).filter(|_| {
-            needs_host(state, service) && !names_node(service) && !can_bind(state, service)
-        });
-        return unbound.map(|path| format!("each node has its own {path}, and a task of {name} that moves leaves its data behind")).collect();
-    };
+    let Some(bound) = recorded(state, service) else { return Vec::new() };
     let host = hostname(state, bound);
-    let moves =
-        names_node(service) && state.bound_host(bound).is_none_or(|node| !allows(service, node));
-    let left = written(&bound.paths).filter(|path| moves || !overlaps(&own, path));
-    let mut notices = Vec::from_iter(
-        left.map(|path| format!("{name} leaves {path}, whose data stays on {host}")),
-    );
+    let mut notices = Vec::new();
     for (other, theirs) in state.host_bindings().filter(|(other, _)| *other != name) {
         let is_sibling = stack::name(&service.spec.labels) == Some(&theirs.stack);
         let exists = state.service_named(other).is_some();
         let there = hostname(state, theirs);
-        if moves && is_sibling && exists && there == host {
-            let shared = written(&own).find(|path| overlaps(&theirs.paths, path));
-            notices.extend(
-                shared.map(|path| {
-                    format!("{other} sees {path} on {host}, unless it moves with {name}")
-                }),
-            );
-        }
         // A project that was removed may be this one under its former name.
         if there != host && !names_node(service) && (is_sibling || !exists) {
             let unseen = written(&theirs.paths).find(|path| overlaps(&own, path));

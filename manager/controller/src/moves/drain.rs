@@ -66,12 +66,15 @@ pub fn plan(
 
 fn waiting(state: &State, node: NodeId) -> Vec<Group> {
     let mut groups = Group::all_on(state, node);
-    groups.retain(|group| group.volumes.keys().all(|name| state.move_of(name).is_none()));
+    let is_leaving = |name: &String| {
+        state.move_of(name).is_some_and(|it| it.spec.source == node || it.spec.target == node)
+    };
+    groups.retain(|group| !group.volumes.keys().any(is_leaving));
     groups
 }
 
 fn failures<'a>(state: &'a State, group: &'a Group) -> Vec<&'a Arc<VolumeMove>> {
-    group.volumes.keys().take(1).flat_map(|name| state.failed_moves(name)).collect()
+    group.volumes.keys().take(1).flat_map(|name| state.failed_moves(name, group.node)).collect()
 }
 
 fn retry_at(failed: &VolumeMove, all: &[&Arc<VolumeMove>]) -> Option<Time> {

@@ -39,7 +39,9 @@ impl Group {
     pub(super) fn all_on(state: &State, node: NodeId) -> Vec<Self> {
         let (mounts, mut groups) = (mounts_on(state, node), Vec::<Self>::new());
         for name in state.volumes_kept_by(node) {
-            if !groups.iter().any(|group| group.volumes.contains_key(&name)) {
+            let holds_no_slot =
+                name.starts_with('/') && !mounts.values().any(|it| it.contains(&name));
+            if !holds_no_slot && !groups.iter().any(|group| group.volumes.contains_key(&name)) {
                 groups.push(Self::grow(state, node, &mounts, vec![name]));
             }
         }
@@ -54,7 +56,7 @@ impl Group {
                     names.extend(others.iter().filter(|other| **other != name).cloned());
                 }
             }
-            group.volumes.extend(state.binding(&name).map(|binding| (name, binding.mark)));
+            group.volumes.extend(state.binding_on(&name, node).map(|binding| (name, binding.mark)));
         }
         group
     }
@@ -82,21 +84,20 @@ impl Group {
 /// Goes by the specs and by the tasks, which differ during an update.
 fn mounts_on(state: &State, node: NodeId) -> Mounts {
     let mut mounts = Mounts::new();
-    let mut add = |service: &Service, slot, name: String| {
-        if state
-            .binding(&name)
-            .is_some_and(|it| it.node == node && volumes::sharing::follows(state, service, it))
+    let mut add = |service: &Service, slot, usage: volumes::Use| {
+        if volumes::claims::volume_of(state, service, slot, &usage)
+            .is_some_and(|it| it.node == node)
         {
-            mounts.entry((service.id, slot)).or_default().insert(name);
+            mounts.entry((service.id, slot)).or_default().insert(usage.name);
         }
     };
     for service in state.services() {
-        volumes::all_uses(state, service).for_each(|(slot, it)| add(service, slot, it.name));
+        volumes::all_uses(state, service).for_each(|(slot, it)| add(service, slot, it));
     }
     for task in state.tasks_on(node).filter(|task| task.is_live()) {
         let Some(service) = state.service(task.service) else { continue };
         let uses = volumes::uses(state, service, &task.container, task.slot);
-        uses.into_iter().for_each(|it| add(service, task.slot, it.name));
+        uses.into_iter().for_each(|it| add(service, task.slot, it));
     }
     mounts
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use weft_model::{
     Command, Node, NodeId, State, Task, TaskState,
-    object::{NodeState, VolumeStage},
+    object::{NodeState, VolumeBinding, VolumeStage},
     spec::{Availability, Mount},
 };
 
@@ -16,7 +16,7 @@ use crate::{
     forecast, hosts,
     ids::IdSource,
     orchestrator, scheduler, start_order,
-    volumes::{self, Home, defined, forks},
+    volumes::{self, Home, claims, defined, forks},
 };
 
 /// Checks that a group can move to a node.
@@ -43,10 +43,26 @@ pub(crate) fn outcome(
 pub(super) fn check_source(state: &State, group: &Group) -> Result<(), Obstacle> {
     reachable(state, group.node)?;
     for (name, mark) in &group.volumes {
+        if let Some(directory) = state.binding_on(name, group.node).filter(|it| it.is_path()) {
+            let service = claims::claimants(directory);
+            return Err(Obstacle::new(
+                format!("{service} writes {name}, and Weft copies no directory of a host"),
+                format!(
+                    "{}; if it may start empty: weft volume forget --force {name}; for logs or a cache, give \
+                     the mount scope=node",
+                    volumes::how_to_move(state, &service, name, "NODE")
+                ),
+            ));
+        }
+        if state.move_of(name).is_some_and(|it| it.spec.source != group.node) {
+            return Err(Obstacle::new(format!("another volume named {name} is moving"), ""));
+        }
         if mark.stage == VolumeStage::Reserved {
             return Err(Obstacle::new(format!("volume {name} is being created"), ""));
         }
-        if let Some(doubt) = state.binding(name).and_then(|it| forks::doubt(state, it)) {
+        if let Some(doubt) =
+            state.binding_on(name, group.node).and_then(|it| forks::doubt(state, it))
+        {
             return Err(doubt);
         }
     }
@@ -123,10 +139,19 @@ pub(super) fn try_out(
     let mut draft = Draft::new(state, state.now());
     draft.scope = Some(group.services());
     group.holders(state).for_each(|task| forecast::assume_ended(&mut draft, task));
-    for (name, mark) in &group.volumes {
-        let (name, markers) = (name.clone(), BTreeSet::new());
-        draft.decide(Command::UnbindVolume { name: name.clone(), forget: [group.node].into() });
-        draft.decide(Command::BindVolume { name, node: target, mark: *mark, markers });
+    for volume in group.volumes.keys().filter_map(|name| state.binding_on(name, group.node)) {
+        let name = volume.name.clone();
+        draft.decide(Command::UnbindVolume {
+            name,
+            id: volume.mark.id,
+            forget: [group.node].into(),
+        });
+        let moved = VolumeBinding {
+            node: target,
+            markers: BTreeSet::new(),
+            ..VolumeBinding::clone(volume)
+        };
+        draft.decide(Command::bind(moved));
     }
     // The place of one service may depend on that of another.
     for _ in 0..group.services().len() {
@@ -155,9 +180,9 @@ fn check_node(state: &State, group: &Group, node: &Node) -> Result<(), Obstacle>
     let (host, present) = (&node.description.hostname, &node.description.volumes);
     for name in group.volumes.keys() {
         let has_files = present.filled.contains_key(name) && !state.is_forgotten(name, node.id);
-        if let Some(owner) = volumes::own_copies::all(state, name).get(&node.id) {
+        if let Some(other) = state.binding_on(name, node.id) {
             let reason = format!("{host} has another volume named {name}");
-            let hint = format!("it has the data of {}; use another node", owner.spec.name);
+            let hint = format!("it has the data of {}; use another node", claims::claimants(other));
             return Err(Obstacle::new(reason, hint));
         }
         if has_files || present.mounted.contains_key(name) {

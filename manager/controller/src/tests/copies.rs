@@ -2,7 +2,7 @@
 
 use weft_model::{
     Command, ServiceId, TaskState,
-    object::{CopyStatus, NodeState, VolumeStage},
+    object::{CopyStatus, NodeState, VolumeBinding, VolumeMark, VolumeStage},
     spec::{Access, Availability, Mode, Mount, ServiceSpec},
 };
 
@@ -24,10 +24,13 @@ fn bound(nodes: u8) -> (World, u64) {
 }
 
 fn bind(world: &mut World, number: u8, forget: &[u8]) -> u64 {
-    let (name, mark) = ("data".to_owned(), world.state.new_mark("data", VolumeStage::Adopted));
+    let mut volume = VolumeBinding::clone(world.state.binding("data").unwrap());
+    let id = volume.mark.id;
+    let mark = VolumeMark { id, ..world.state.new_mark("data", VolumeStage::Adopted) };
     let forget = forget.iter().copied().map(node_id).collect();
-    world.apply(Command::UnbindVolume { name: name.clone(), forget });
-    world.apply(Command::BindVolume { name, node: node_id(number), mark, markers: [].into() });
+    world.apply(Command::UnbindVolume { name: "data".to_owned(), id, forget });
+    volume.node = node_id(number);
+    world.apply(Command::bind(VolumeBinding { mark, ..volume }));
     world.finish();
     mark.generation
 }
@@ -114,7 +117,7 @@ fn reader_that_cannot_reach_a_volume_waits_and_leaves_it_bound() {
             on(1)(spec);
         });
         world.settle();
-        world.assert_pending("volume data belongs to web");
+        world.assert_pending("volume data is on n2, which does not satisfy");
         assert_eq!(bindings(&world), ["data n2"]);
     }
 }

@@ -6,7 +6,7 @@ use weft_model::{
 };
 
 use super::*;
-use crate::hosts::notices;
+use crate::volumes::choices;
 
 fn mounting(source: &str) -> impl Fn(&mut ServiceSpec) {
     move |spec| {
@@ -19,6 +19,7 @@ fn mounting(source: &str) -> impl Fn(&mut ServiceSpec) {
             access: Access::ReadWrite,
             missing: Default::default(),
             propagation: Default::default(),
+            sharing: Default::default(),
         });
     }
 }
@@ -40,27 +41,33 @@ fn binding_outlasts_the_service_and_attracts_overlapping_paths() {
     drain(&mut world);
     world.web(1, mounting("/srv/db"));
     world.settle();
-    assert_eq!(world.running_on(2), 0);
-    world.assert_pending("stays on node n1, whose /srv/db it uses");
+    assert_eq!(world.outline(), "1:new@n1");
 }
 
 #[test]
-fn constraint_that_names_a_node_moves_the_binding_with_a_warning() {
+fn only_a_command_parts_a_service_from_its_directory() {
     let mut world = World::running(2, 1, mounting("/srv/db"));
     world.update(|spec| spec.placement.constraints.extend("node.hostname==n2".parse()));
-    let warnings = notices::of_service(&world.state, world.state.service(WEB).unwrap());
-    assert_eq!(warnings, ["web leaves /srv/db, whose data stays on n1"]);
     world.finish();
+    world.assert_pending("/srv/db is on n1, which does not satisfy");
+    let target = world.state.node(node_id(2)).unwrap();
+    let choice = choices::bind(&world.state, "/srv/db", "", target, true).unwrap();
+    choice.commands.into_iter().for_each(|command| world.apply(command));
+    world.finish();
+    assert_eq!(world.outline(), "1:new@n2");
     assert_eq!(world.state.host_binding("web").unwrap().node, node_id(2));
 }
 
 #[test]
-fn sockets_shared_paths_and_stacks_are_not_bound() {
+fn sockets_shares_and_caches_hold_nothing() {
     type Change = fn(&mut ServiceSpec);
     let cases: [(&str, Change); 3] = [
         ("/var/run/docker.sock", |_| {}),
         ("/nfs", |spec| _ = spec.labels.insert(stack::ANY_NODE.into(), "true".into())),
-        ("/srv/db", |spec| spec.in_project = false),
+        ("/var/log", |spec| {
+            let Mount::Bind { sharing, .. } = &mut spec.container.mounts[0] else { unreachable!() };
+            *sharing = weft_model::spec::PathSharing::PerNode;
+        }),
     ];
     for (source, change) in cases {
         let mut world = World::running(2, 1, |spec| {
@@ -73,18 +80,32 @@ fn sockets_shared_paths_and_stacks_are_not_bound() {
 }
 
 #[test]
-fn service_that_has_moved_outside_of_its_project_restarts_where_it_is() {
+fn path_holds_a_task_until_its_node_finds_it_to_be_a_share() {
     let mut world = World::running(2, 1, |spec| {
-        mounting("/srv/db")(spec);
-        super::volumes::with_data(spec);
+        spec.container.mounts.push(Mount::bind("/mnt/nas/", "/data", Access::ReadWrite));
     });
-    world.update(|spec| spec.in_project = false);
     drain(&mut world);
-    world.fewest_serving();
-    world.update(|spec| {
-        spec.in_project = true;
-        spec.force_update += 1;
-    });
+    assert_eq!(world.outline(), "1:new@n1");
+    world.describe(1, |node| node.volumes.other_paths = ["/mnt/nas".to_owned()].into());
     world.finish();
     assert_eq!(world.outline(), "1:new@n2");
+}
+
+#[test]
+fn server_with_the_name_of_a_removed_node_does_not_get_its_directory() {
+    for (machine, expected) in [("other", "1:new@-?"), ("same", "1:new@n2")] {
+        let mut world = World::new(2, "10.0.0.0/24");
+        world.describe(2, |node| node.machine = "same".to_owned());
+        world.change_node(1, |spec| spec.availability = Availability::Pause);
+        world.web(1, mounting("/srv/db"));
+        world.settle();
+        world.apply(Command::RemoveNode { id: node_id(2), force: Force::Yes });
+        let mut node = crate::fixtures::new_node(2, weft_model::spec::Role::Worker);
+        node.id = node_id(3);
+        node.description.machine = machine.to_owned();
+        world.apply(Command::AddNode { node, secret: [1; 16] });
+        world.set_node(3, NodeState::Ready);
+        world.finish();
+        assert_eq!(world.outline(), expected);
+    }
 }

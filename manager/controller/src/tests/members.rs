@@ -226,6 +226,7 @@ fn by_host_path(spec: &mut ServiceSpec) {
         access: weft_model::spec::Access::ReadWrite,
         missing: Default::default(),
         propagation: Default::default(),
+        sharing: Default::default(),
     }];
 }
 
@@ -286,11 +287,22 @@ fn no_routine_event_parts_a_member_from_its_data() {
 }
 
 #[test]
-fn drain_moves_a_member_with_a_host_path() {
+fn members_leave_one_at_a_time() {
+    let mut world = World::running(5, 5, by_host_path);
+    world.update(|spec| spec.mode = Mode::Replicated { replicas: 3 });
+    for left in [4, 3] {
+        world.run_controllers();
+        assert_eq!(world.live().last().unwrap().slot, Slot::Replica(left));
+        world.run_workers();
+    }
+}
+
+#[test]
+fn drain_leaves_a_member_with_its_host_path() {
     let mut world = World::running(4, 3, by_host_path);
     world.change_node(3, |spec| spec.availability = Availability::Drain);
     world.finish();
-    assert_eq!([1, 2, 3, 4].map(|number| world.running_on(number)), [1, 1, 0, 1]);
+    assert_eq!([1, 2, 3, 4].map(|number| world.running_on(number)), [1, 1, 1, 0]);
 }
 
 #[test]

@@ -107,7 +107,7 @@ fn task_returns_to_a_source_that_would_not_take_it_otherwise() {
 #[test]
 fn late_report_does_not_switch_over() {
     let forget: fn(&mut World, MoveId) = |world, _| {
-        world.apply(Command::UnbindVolume { name: "data".into(), forget: [].into() });
+        super::volumes::unbind(world, "data", &[]);
     };
     let stall: fn(&mut World, MoveId) = |world, _| world.finish();
     for end in [fail, forget, stall] {

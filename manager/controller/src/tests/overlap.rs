@@ -71,6 +71,7 @@ fn update_while_the_node_is_down_stays_stop_first() {
         access: Access::ReadWrite,
         missing: Default::default(),
         propagation: Default::default(),
+        sharing: Default::default(),
     };
     for mount in [path, with("bind"), with("nfs"), with("cache"), with("plain")] {
         let mut world = World::running(1, 1, |spec| spec.container.mounts.push(mount.clone()));

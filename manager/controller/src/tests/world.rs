@@ -81,16 +81,6 @@ impl World {
         world
     }
 
-    /// Returns a copy that goes on by itself.
-    pub(super) fn fork(&self) -> Self {
-        Self {
-            state: self.state.clone(),
-            ids: Counter(self.ids.0),
-            incremental: Incremental::default(),
-            ..*self
-        }
-    }
-
     pub(super) fn apply(&mut self, command: Command) {
         let proposal =
             Proposal { request: None, now: self.now, commands: vec![command], note: None };

@@ -93,10 +93,7 @@ pub(super) fn alone(draft: &mut Draft, service: &Service) {
 
 fn adapt(state: &State, service: &Service, earlier: &mut ServiceSpec) -> Vec<String> {
     let mut notices = rollback::adapt(state, earlier, Restrictions::Keep);
-    let secrets = release::keep_shared_secrets(state, service, earlier).into_iter();
-    notices.extend(
-        secrets.map(|name| format!("{} keeps the new content of secret {name}", earlier.name)),
-    );
+    notices.extend(release::keep_shared_secrets(state, service, earlier));
     // No certificate is why a release has failed, and the earlier one may have expired since.
     for route in earlier.routes.iter_mut().filter(|route| route.tls != RouteTls::Off) {
         if let Ok((_, present)) = state.route(&route.to_string())

@@ -22,12 +22,14 @@ pub(crate) fn places(
             volumes.mounted.get(&name).copied().filter(|_| volumes.defined.contains(&name))
         };
         let mut nodes: Vec<_> = state.nodes().filter(|node| digest(node).is_some()).collect();
-        if nodes.is_empty() || state.binding(&name).is_some() {
+        if nodes.is_empty() || state.is_bound(&name) {
             return None;
         }
         let last = last_started(state, service, slot)
             .filter(|task| local_mounts(&task.container).any(|(same, ..)| same == template));
         match last.and_then(|task| state.node(task.node?)) {
+            // The same options name another directory on each node.
+            Some(last) if last.description.volumes.on_disk.contains(&name) => nodes = vec![last],
             Some(last) if digest(last).is_some() => nodes.retain(|it| digest(it) == digest(last)),
             Some(last) if last.description.volumes.filled.contains_key(&name) => nodes = vec![last],
             // The constraints ask for a volume of its own.

@@ -8,7 +8,7 @@ use weft_model::{
     object::{VolumeBinding, VolumeStage},
 };
 
-use super::{Obstacle, node_name, own_copies, unbound_data};
+use super::{Obstacle, node_name, unbound_data};
 
 /// A copy that tasks have written, and that neither counts nor was given up.
 pub struct Fork {
@@ -29,16 +29,15 @@ pub fn all(state: &State) -> Vec<Fork> {
     let mut forks = Vec::new();
     for (volume, mut copies) in marked {
         copies.sort();
-        let (first, verb) = match state.binding(&volume) {
-            Some(binding) => (Some((binding.mark.generation, binding.node)), "is bound to"),
-            None => (copies.pop(), "is on"),
-        };
-        let Some(first) = first else { continue };
-        if !copies.is_empty() {
-            let of_others = own_copies::of_others(state, &volume, first.1);
-            copies.retain(|(_, node)| !of_others.contains(node));
-        }
+        let latest = if state.is_bound(&volume) { None } else { copies.pop() };
         for copy in copies {
+            let node = state.node(copy.1);
+            let mut bound = state.volumes_named(&volume);
+            let bound = bound.find(|it| node.is_some_and(|node| state.may_be_copy_of(it, node)));
+            let Some(first) = bound.map(|it| (it.mark.generation, it.node)).or(latest) else {
+                continue;
+            };
+            let verb = if bound.is_some() { "is bound to" } else { "is on" };
             let [one, other] = [first.1, copy.1].map(|node| node_name(state, node));
             let which =
                 if copy.0 > first.0 { "a newer copy" } else { "a copy that was not given up" };
@@ -68,16 +67,17 @@ pub(crate) fn newer<'a>(state: &'a State, binding: &VolumeBinding) -> Option<&'a
     let generation = |node: &Node| node.description.volumes.filled.get(name).copied();
     let own = state.node(binding.node).and_then(|node| generation(node)).max(Some(mark.generation));
     let later = state.nodes().map(|node| &**node).filter(|node| generation(node) > own);
-    let counts = |node: &&Node| {
-        !state.is_forgotten(name, node.id)
-            && !own_copies::of_others(state, name, binding.node).contains(&node.id)
-    };
+    let counts =
+        |node: &&Node| !state.is_forgotten(name, node.id) && state.may_be_copy_of(binding, node);
     later.filter(counts).max_by_key(|node| generation(node))
 }
 
-/// Returns the nodes that have not reported since a recovery, and may have the copy that counts.
-pub fn unknown<'a>(state: &'a State, name: &'a str) -> impl Iterator<Item = &'a Node> {
-    let generation = state.binding(name).map_or(0, |binding| binding.mark.generation);
+/// Returns the nodes that have not reported since a recovery, and may have a copy after this generation.
+pub fn unknown<'a>(
+    state: &'a State,
+    name: &'a str,
+    generation: u64,
+) -> impl Iterator<Item = &'a Node> {
     state.nodes().map(|node| &**node).filter(move |node| {
         node.description.volumes.unknown_after >= Some(generation)
             && !node.left
@@ -106,12 +106,16 @@ pub(super) fn awaits(state: &State, name: &str, node: &Node) -> Obstacle {
 /// Returns why no task may start on the copy that a binding names.
 pub fn doubt(state: &State, binding: &VolumeBinding) -> Option<Obstacle> {
     let (name, bound, mark) = (&binding.name, &binding.hostname, binding.mark);
+    // Directories have no stamps.
+    if binding.is_path() {
+        return None;
+    }
     if let Some(node) = newer(state, binding) {
         let newer = &node.description.hostname;
         let reason = format!("volume {name} is bound to {bound}, but {newer} has a newer copy");
         return Some(Obstacle { reason, hint: choose(name, newer, bound) });
     }
-    if let Some(node) = unknown(state, name).next() {
+    if let Some(node) = unknown(state, name, mark.generation).next() {
         return Some(awaits(state, name, node));
     }
     let own = &state.node(binding.node)?.description.volumes;

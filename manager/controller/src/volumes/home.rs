@@ -2,10 +2,10 @@
 
 use weft_model::{NodeId, Service, State, object::Slot};
 
-use super::member_path::rebooting_path;
-use super::sharing::{follows, other_owner, unreachable_writer};
 use super::{
-    Obstacle, Use, copies, defined, forks, needs_binding, node_name, used_by_any_on, used_on, uses,
+    Obstacle, Use,
+    claims::{self, Place},
+    copies, defined, forks, needs_binding, node_name, title, uses,
 };
 use crate::constraints::allows;
 
@@ -42,10 +42,13 @@ pub fn home(state: &State, service: &Service, slot: Slot) -> Home {
                 if *first != node {
                     let (first, second) = (node_name(state, *first), node_name(state, node));
                     return Home::Nowhere {
-                        reason: format!("volume {one} is on {first}, but {volume} is on {second}"),
+                        reason: format!(
+                            "{} is on {first}, but {volume} is on {second}",
+                            title(one)
+                        ),
                         hint: format!(
-                            "weft volume move {volume} {first}; or give up its data: weft volume \
-                             forget {volume}"
+                            "{}; or give up its data: weft volume forget {volume}",
+                            how_to_move(state, &service.spec.name, &volume, &first)
                         ),
                     };
                 }
@@ -54,54 +57,54 @@ pub fn home(state: &State, service: &Service, slot: Slot) -> Home {
             (_, node @ Home::Node { .. }) => found = node,
         }
     }
-    if found == Home::Anywhere
-        && let Some((node, path)) = rebooting_path(state, service, slot)
-    {
-        let name = &node.description.hostname;
-        return Home::Nowhere {
-            reason: format!("its data is in {path} on {name}, which reboots"),
-            hint: format!("when it is back: weft node update --availability active {name}"),
-        };
-    }
     found
+}
+
+/// Returns the commands that bring the data of a service to a node.
+pub fn how_to_move(state: &State, service: &str, name: &str, node: &str) -> String {
+    let which = if state.volumes_named(name).nth(1).is_some() {
+        format!("--service {service} ")
+    } else {
+        String::new()
+    };
+    match name.starts_with('/') {
+        true => format!(
+            "stop the service and copy the directory, then: weft volume bind {which}{name} {node}"
+        ),
+        false => format!("weft volume move {which}{name} {node}"),
+    }
 }
 
 fn home_of(state: &State, service: &Service, slot: Slot, usage: &Use) -> Home {
     let name = &usage.name;
-    if !usage.writes
-        && let Some(writer) = unreachable_writer(state, service, name)
-    {
-        let (writer, own) = (&writer.spec.name, &service.spec.name);
-        return Home::Nowhere {
-            reason: format!(
-                "volume {name} belongs to {writer}, and the constraints of {own} exclude its nodes"
-            ),
-            hint: format!("give {own} the constraints of {writer}, or none"),
-        };
-    }
-    if let Some(binding) = state.binding(name).filter(|it| follows(state, service, it)) {
-        if let Some(moving) = state.move_of(name).filter(|it| it.stage.excludes_tasks()) {
-            let reason =
-                format!("volume {name} is moving to {}", node_name(state, moving.spec.target));
-            return Home::Nowhere { reason, hint: String::new() };
+    match claims::resolve(state, service, slot, usage) {
+        Place::Volume(volume) => {
+            if let Some(moving) = state.move_from(volume).filter(|it| it.stage.excludes_tasks()) {
+                let reason =
+                    format!("volume {name} is moving to {}", node_name(state, moving.spec.target));
+                return Home::Nowhere { reason, hint: String::new() };
+            }
+            let bound = || on_member(state, name, volume.node, &volume.hostname);
+            forks::doubt(state, volume).map_or_else(bound, Home::from)
         }
-        let bound = || on_member(state, name, binding.node, &binding.hostname);
-        return forks::doubt(state, binding).map_or_else(bound, Home::from);
+        Place::Last(node) => on_member(state, name, node, &node.short()),
+        Place::New if !usage.is_path() => of_new_volume(state, service, usage),
+        Place::New | Place::Unbound => Home::Anywhere,
+        Place::Undecided(obstacle) => obstacle.into(),
     }
-    if !needs_binding(state, service, usage) {
-        return Home::Anywhere;
-    }
-    if let Some(node) = forks::unknown(state, name).find(|node| allows(service, node)) {
+}
+
+/// A new volume takes over the files that a node has under its name.
+fn of_new_volume(state: &State, service: &Service, usage: &Use) -> Home {
+    let name = &usage.name;
+    if let Some(node) = forks::unknown(state, name, 0).find(|node| allows(service, node)) {
         return forks::awaits(state, name, node).into();
     }
-    let is_own = |node: &NodeId| other_owner(state, service, name, *node).is_none();
-    let mut nodes = used_on(state, service, Some(slot), name);
-    if nodes.is_empty() || !usage.is_sole {
-        nodes = used_by_any_on(state, name).into_iter().filter(is_own).collect();
-    }
-    if nodes.is_empty() {
-        nodes = copies(state, name).into_iter().filter(is_own).collect();
-    }
+    let mut nodes = copies(state, name);
+    nodes.retain(|id| {
+        state.binding_on(name, *id).is_none()
+            && (!state.is_bound(name) || state.node(*id).is_some_and(|node| allows(service, node)))
+    });
     // A constraint is the user's choice among several copies.
     let allowed = |id: &&NodeId| state.node(**id).is_some_and(|node| allows(service, node));
     let chosen: Vec<_> = nodes.iter().filter(allowed).collect();
@@ -126,12 +129,18 @@ fn on_member(state: &State, volume: &str, node: NodeId, hostname: &str) -> Home 
         return Home::Node { node, volume: volume.to_owned() };
     }
     Home::Nowhere {
-        reason: format!("volume {volume} is on {hostname}, which was removed from the cluster"),
-        hint: format!(
-            "let {hostname} join again; from a backup: weft volume restore {volume} FILE --node \
-                 NODE; to start without the data: weft volume forget {volume}"
-        ),
+        reason: format!("{} is on {hostname}, which was removed from the cluster", title(volume)),
+        hint: format!("let {hostname} join again; {}", without_node(volume)),
     }
+}
+
+/// Returns the ways on if the node of a volume does not return.
+pub(crate) fn without_node(name: &str) -> String {
+    let restore = match name.starts_with('/') {
+        true => format!("with a copy on another node: weft volume bind {name} NODE"),
+        false => format!("from a backup: weft volume restore {name} FILE --node NODE"),
+    };
+    format!("{restore}; to start without the data: weft volume forget {name}")
 }
 
 /// Returns whether the task of a slot writes a volume that is bound or will be, so that two tasks of
@@ -140,6 +149,10 @@ pub fn is_exclusive(state: &State, service: &Service, slot: Slot) -> bool {
     uses(state, service, &service.spec.container, slot).iter().any(|usage| {
         usage.writes
             && !usage.is_shared
-            && (state.binding(&usage.name).is_some() || needs_binding(state, service, usage))
+            && match claims::resolve(state, service, slot, usage) {
+                Place::Volume(_) | Place::Last(_) | Place::Undecided(_) => true,
+                Place::New => !usage.is_path() && needs_binding(state, service, usage),
+                Place::Unbound => false,
+            }
     })
 }

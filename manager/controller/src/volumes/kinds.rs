@@ -20,6 +20,20 @@ pub(super) fn is_on_all_nodes(state: &State, mount: &Mount) -> bool {
         || reports(state).any(|node| node.global.contains_key(name) || node.remote.contains(name))
 }
 
+/// Returns whether a mount is known to be a plain volume on the disk of its node.
+pub(crate) fn is_local(state: &State, mount: &Mount) -> bool {
+    let Mount::Volume { name, options, driver, .. } = mount else { return false };
+    options.is_empty()
+        && driver.is_empty()
+        && !reports(state).any(|it| it.mounted.contains_key(name))
+}
+
+/// Returns whether a mount keeps the volume with this name in memory.
+pub(crate) fn is_tmpfs(mount: &Mount, volume: &str) -> bool {
+    matches!(mount, Mount::Volume { name, options, .. }
+        if name == volume && options.get("type").is_some_and(|kind| kind == "tmpfs"))
+}
+
 /// Returns whether a volume mounts a directory or device of some node.
 pub(super) fn is_on_disk(state: &State, name: &str) -> bool {
     reports(state).any(|node| node.on_disk.contains(name))
@@ -30,7 +44,7 @@ pub(crate) fn plugin_of<'a>(state: &'a State, mount: &Mount, node: &Node) -> Opt
     let Mount::Volume { name, options, driver, .. } = mount else { return None };
     let own = &node.description.volumes;
     let has_own = own.generation(name).is_some() || own.mounted.contains_key(name);
-    if has_own || !driver.is_empty() || !options.is_empty() || state.binding(name).is_some() {
+    if has_own || !driver.is_empty() || !options.is_empty() || state.is_bound(name) {
         return None;
     }
     reports(state).find_map(|other| other.global.get(name)).map(String::as_str)

@@ -1,6 +1,6 @@
 //! Warnings about the effect of a change on the data in volumes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use weft_model::{
     Node, NodeId, Service, State, Task,
@@ -9,7 +9,9 @@ use weft_model::{
 };
 
 use super::{
-    Home, apart, home, needs_binding, node_name, overlap, path_twins, sharing, slots, uses,
+    Home, Use,
+    claims::{self, Place},
+    home, how_to_move, node_name, overlap, slots, title, uses, without_node,
 };
 use crate::constraints;
 
@@ -32,20 +34,12 @@ pub fn of_service(state: &State, service: &Service) -> Vec<String> {
     );
     notices.extend(mounts.iter().filter_map(|mount| missing_driver(state, service, mount)));
     notices.extend(shared_by_replicas(state, service));
-    notices.extend(kept_apart(state, service));
     notices.extend(
         state
             .volume_disputes(&service.spec)
             .into_iter()
             .map(|(text, hint)| format!("{text}; {hint}")),
     );
-    notices.extend(super::writers::twins(state, service).take(MAX).map(|(other, volume)| {
-        let (name, other) = (&service.spec.name, &other.spec.name);
-        format!("{name} and {other} run the same program on volume {volume}, and both write it")
-    }));
-    let of_paths = path_twins::notices(state, &service.spec).into_iter();
-    let of_paths = BTreeSet::from_iter(of_paths.chain(apart::notices(state, service)));
-    notices.extend(of_paths.into_iter().take(MAX));
     notices.extend(overlap::notice(state, service));
     notices.extend(mounts.iter().filter_map(|mount| ignored_options(state, service, mount)));
     notices.extend(
@@ -69,10 +63,10 @@ fn obstacle(state: &State, service: &Service, slot: Slot) -> Option<String> {
             let constraints = &service.spec.placement.constraints;
             let broken = constraints.iter().find(|constraint| !constraint.allows(node))?;
             Some(format!(
-                "{name}.{number} stays with volume {volume} on {}, which does not satisfy {broken}; \
-                 {}",
+                "{name}.{number} stays with {} on {}, which does not satisfy {broken}; to move it: {}",
+                title(&volume),
                 node.description.hostname,
-                how_to_move(&volume)
+                how_to_move(state, name, &volume, "NODE")
             ))
         }
         (Home::Node { .. } | Home::Anywhere, _) => None,
@@ -90,36 +84,11 @@ fn missing_driver(state: &State, service: &Service, mount: &Mount) -> Option<Str
     })
 }
 
-fn how_to_move(volume: &str) -> String {
-    format!("to move it: weft volume move {volume} NODE")
-}
-
-fn kept_apart(state: &State, service: &Service) -> Vec<String> {
-    let notice = |super::Use { name: volume, .. }: super::Use| {
-        let other = sharing::namesake(state, service, &volume)?;
-        // The scope `node` would let one member of a database run on the volume of another.
-        let or = match apart::contested(state, &service.spec, &other.spec) {
-            Some(_) => "",
-            None => ", or accept this with scope=node",
-        };
-        Some(format!(
-            "{} and {} do not share volume {volume}: their constraints keep them on different \
-             nodes, so each has its own, and at most one is bound; use two names{or}",
-            service.spec.name, other.spec.name
-        ))
-    };
-    let all = uses(state, service, &service.spec.container, Slot::Replica(1));
-    let has_own = |it: &super::Use| {
-        it.writes || sharing::unreachable_writer(state, service, &it.name).is_none()
-    };
-    all.into_iter().filter(has_own).filter_map(notice).take(MAX).collect()
-}
-
 fn shared_by_replicas(state: &State, service: &Service) -> Vec<String> {
     let name = &service.spec.name;
     let mut shared = uses(state, service, &service.spec.container, Slot::Replica(1));
-    shared.retain(|usage| !usage.is_sole);
-    let notice = |usage: &super::Use| {
+    shared.retain(|usage| !usage.is_sole && !usage.is_path());
+    let notice = |usage: &Use| {
         let volume = &usage.name;
         if service.spec.mode.replicas().is_none() {
             let bound = node_name(state, state.binding(volume)?.node);
@@ -128,15 +97,11 @@ fn shared_by_replicas(state: &State, service: &Service) -> Vec<String> {
                  volume of that name"
             ));
         }
-        let node = match state.binding(volume) {
-            Some(binding) if !sharing::follows(state, service, binding) => return None,
-            Some(binding) => node_name(state, binding.node),
-            None if needs_binding(state, service, usage)
-                && super::used_by_any_on(state, volume).len() <= 1 =>
-            {
-                "the node".to_owned()
-            }
-            None => {
+        let node = match claims::resolve(state, service, Slot::Replica(1), usage) {
+            Place::Volume(bound) => node_name(state, bound.node),
+            Place::New => "the node".to_owned(),
+            Place::Last(_) | Place::Undecided(_) => return None,
+            Place::Unbound => {
                 return Some(format!(
                     "the replicas of {name} do not share volume {volume}: each node has its own, and \
                      a task that moves leaves its data behind; name it {volume}{{{{.Task.Slot}}}}, or \
@@ -197,12 +162,13 @@ fn anonymous(container: &ContainerSpec) -> impl Iterator<Item = &str> {
 }
 
 /// Returns the bound volumes that the running tasks of a service use.
-fn in_use(state: &State, service: &Service) -> BTreeSet<String> {
+fn in_use(state: &State, service: &Service) -> BTreeMap<String, NodeId> {
     let tasks = state.tasks_of(service.id).filter(|task| task.is_live());
-    let all = tasks.flat_map(|task| uses(state, service, &task.container, task.slot));
-    all.map(|usage| usage.name)
-        .filter(|name| state.binding(name).is_some_and(|it| sharing::follows(state, service, it)))
-        .collect()
+    let bound = tasks.flat_map(|task| {
+        let all = uses(state, service, &task.container, task.slot).into_iter();
+        all.filter_map(|usage| state.binding_on(&usage.name, task.node?))
+    });
+    bound.map(|volume| (volume.name.clone(), volume.node)).collect()
 }
 
 /// Returns the notices for the volumes that the changed spec does not keep its tasks with.
@@ -217,11 +183,11 @@ fn left_behind(state: &State, service: &Service) -> Vec<String> {
             dropped.remove(&usage.name);
         }
     }
-    let notice = |volume: &String| {
-        let (name, node) = (&service.spec.name, node_name(state, state.binding(volume)?.node));
-        Some(format!("{name} leaves volume {volume}, whose data stays on {node}"))
+    let notice = |(volume, node): (&String, &NodeId)| {
+        let node = node_name(state, *node);
+        format!("{} leaves {}, whose data stays on {node}", service.spec.name, title(volume))
     };
-    dropped.iter().filter_map(notice).take(MAX).collect()
+    dropped.iter().map(notice).take(MAX).collect()
 }
 
 /// Returns the notices for a service that is about to be removed.
@@ -242,15 +208,16 @@ pub fn of_node(state: &State, node: &Node) -> Vec<String> {
             return None;
         };
         let (task, name) = (task.name(), &node.description.hostname);
-        let moves =
-            node.spec.availability == Availability::Drain && state.binding(&volume).is_some();
+        let moves = node.spec.availability == Availability::Drain
+            && state.binding_on(&volume, node.id).is_some_and(|it| !it.is_path());
         (home == node.id).then(|| match moves {
             true => format!(
                 "{task} stays on {name} with volume {volume} until that has moved; to wait for it: \
                  weft node drain {name}"
             ),
             false => {
-                format!("{task} stays on {name} with volume {volume}; {}", how_to_move(&volume))
+                let way = how_to_move(state, &service.spec.name, &volume, "NODE");
+                format!("{task} stays on {name} with {}; to move it: {way}", title(&volume))
             }
         })
     };
@@ -262,8 +229,9 @@ pub fn of_node(state: &State, node: &Node) -> Vec<String> {
 pub fn of_removed_node(state: &State, node: NodeId) -> Vec<String> {
     let lost = |volume: String| {
         format!(
-            "the node had the data of volume {volume}, whose tasks stay pending; restore it with \
-             weft volume restore {volume} FILE, or start them without it: weft volume forget {volume}"
+            "the node had the data of {}, whose tasks stay pending; {}",
+            title(&volume),
+            without_node(&volume)
         )
     };
     state.volumes_kept_by(node).into_iter().map(lost).collect()

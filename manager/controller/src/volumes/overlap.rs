@@ -6,7 +6,7 @@ use weft_model::{
     spec::{Access, Mount, UpdateOrder, VolumeScope},
 };
 
-use super::{is_exclusive, is_shared, kinds};
+use super::{is_exclusive, kinds};
 use crate::{
     host_paths::{paths, written},
     templates,
@@ -37,7 +37,7 @@ pub(super) fn notice(state: &State, service: &Service) -> Option<String> {
     if is_refused(state, service, Slot::Replica(1)) {
         return Some(format!(
             "service {name} is updated stop-first, not start-first: two tasks would write the \
-             same volume; if they may, mark it as shared"
+             same data; if they may, mark it as shared"
         ));
     }
     let volume = unbound_volume(state, service)?;
@@ -51,13 +51,13 @@ pub(super) fn notice(state: &State, service: &Service) -> Option<String> {
 /// the host with `o: bind`, one that a node reports on its disk, or a replica's own on shared storage.
 fn unbound_volume<'a>(state: &State, service: &'a Service) -> Option<&'a str> {
     service.spec.container.mounts.iter().find_map(|mount| {
-        let Mount::Volume { name, access, scope, labels, options, driver, .. } = mount else {
+        let Mount::Volume { name, access, scope, options, driver, .. } = mount else {
             return None;
         };
         let is_data = !name.is_empty()
             && *access == Access::ReadWrite
             && *scope == VolumeScope::Cluster
-            && !is_shared(labels)
+            && !mount.is_shared()
             && ![".Task.ID", ".Task.Name"].iter().any(|field| name.contains(field));
         let flags = options.get("o").map_or("", String::as_str);
         let is_reported = templates::in_slot(name, service, 1)

@@ -2,7 +2,7 @@
 
 use weft_model::{NodeId, Service, State, Task, object::VolumeStage};
 
-use super::{Home, home, last_started, member_path::rebooting_path, uses};
+use super::{Home, home, last_started, uses};
 
 /// Placement rules that a task may ignore on the node that has its bound volumes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,10 +18,10 @@ pub(crate) enum Waiver {
 pub(crate) fn waiver(state: &State, service: &Service, task: &Task, node: NodeId) -> Waiver {
     let mut here = uses(state, service, &task.container, task.slot);
     here.retain(|usage| {
-        let binding = state.binding(&usage.name);
-        binding.is_some_and(|it| it.node == node && it.mark.stage != VolumeStage::Reserved)
+        let binding = state.binding_on(&usage.name, node);
+        binding.is_some_and(|it| it.mark.stage != VolumeStage::Reserved)
     });
-    let failed = here.iter().flat_map(|usage| state.failed_moves(&usage.name));
+    let failed = here.iter().flat_map(|usage| state.failed_moves(&usage.name, node));
     let failed_at = failed.filter(|it| it.stopped.is_some()).map(|it| it.meta.updated).max();
     let slot = || state.tasks_of(service.id).filter(|other| other.slot == task.slot);
     let is_restart = || {
@@ -36,9 +36,6 @@ pub(crate) fn waiver(state: &State, service: &Service, task: &Task, node: NodeId
             Waiver::Placement
         }
         _ if is_restart() => Waiver::Placement,
-        _ if rebooting_path(state, service, task.slot).is_some_and(|(own, _)| own.id == node) => {
-            Waiver::Drain
-        }
         _ if here.is_empty() => Waiver::Nothing,
         _ => Waiver::Drain,
     }

@@ -11,11 +11,12 @@ use std::{
 use weft_model::{
     Rejected, Service, State, Task,
     object::{NodeState, StackRelease},
-    spec::{Access, ContainerSpec, Mount, ServiceSpec, VolumeScope},
+    spec::{Access, ContainerSpec, Mount, ServiceSpec, VolumeScope, data_paths},
+    stack,
 };
 
-use super::{apart, sharing};
-use crate::{constraints::covers, origin::Origin, templates};
+use super::kinds;
+use crate::{constraints::are_apart, origin::Origin, templates};
 
 /// Returns the names and targets of the volumes that a container writes, other than caches.
 fn written(container: &ContainerSpec) -> impl Iterator<Item = (&String, &String)> {
@@ -83,10 +84,9 @@ impl Leaving {
     }
 }
 
-/// Checks the volumes of a spec that is about to be stored; see [`State::claim_volumes`].
-pub(crate) fn claim(state: &State, spec: &ServiceSpec, origin: &Origin) -> Result<(), Rejected> {
-    super::path_twins::check(state, spec, &|other| are_together(state, spec, other, origin))?;
-    apart::check(state, spec)?;
+/// Checks the volumes of a spec that is about to be stored against those of other services.
+pub(crate) fn check(state: &State, spec: &ServiceSpec, origin: &Origin) -> Result<(), Rejected> {
+    state.check_volume_owners(spec)?;
     rivals(state, spec, origin).map(drop)
 }
 
@@ -99,18 +99,102 @@ pub fn note_rivals(state: &State, spec: &mut ServiceSpec, origin: &Origin) {
     }
 }
 
+/// How two services stand to a name or path that both write.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Relation {
+    /// They share it on purpose.
+    Together,
+    /// Each has its own.
+    Separate,
+    /// They would share it by accident, so only one may have tasks.
+    Rival,
+}
+
+/// Returns the names and paths that two services write, and that neither marks as shared. Unrelated
+/// services often have a directory in common, so that counts only within a stack.
+fn in_common(own: &ServiceSpec, other: &ServiceSpec) -> Vec<String> {
+    let mut all = Vec::from_iter(own.written_with(other).map(str::to_owned));
+    let is_held = |spec: &ServiceSpec| {
+        spec.mode.replicas().is_some()
+            && !spec.mode.is_job()
+            && !spec.labels.contains_key(stack::ANY_NODE)
+    };
+    let stack = stack::name(&own.labels);
+    if stack.is_some() && stack == stack::name(&other.labels) && is_held(own) && is_held(other) {
+        let theirs = data_paths(&other.container);
+        let own = data_paths(&own.container).into_iter();
+        let common = own.filter(|(path, is_shared)| !is_shared && theirs.get(path) == Some(&false));
+        all.extend(common.map(|(path, _)| path).filter(|path| !path.contains(".Service")));
+    }
+    all
+}
+
+fn relation(
+    state: &State,
+    own: &ServiceSpec,
+    other: &Service,
+    data: &str,
+    origin: &Origin,
+) -> Relation {
+    let name = templates::in_slot(data, other, 1).unwrap_or_default();
+    let volume_of = |service: &str| state.volumes_named(&name).find(|it| it.is_claimed_by(service));
+    let other = &other.spec;
+    let present = state.service_named(&own.name).map(|service| &service.spec);
+    let present = present.filter(|present| in_common(present, other).iter().any(|it| it == data));
+    let is_on_all_nodes = own.container.mounts.iter().any(|mount| {
+        matches!(mount, Mount::Volume { name, .. } if name == data)
+            && kinds::is_on_all_nodes(state, mount)
+    });
+    let is_same = volume_of(&own.name).zip(volume_of(&other.name)).map(|(one, two)| one == two);
+    // A path that holds no slot is a file, a socket or a share.
+    let is_no_directory = data.starts_with('/')
+        && state.nodes().any(|node| node.description.volumes.other_paths.contains(&name));
+    if is_same == Some(false) {
+        Relation::Separate
+    } else if is_no_directory || present.is_some_and(|present| !present.is_rival_of(other)) {
+        Relation::Together
+    } else if is_same.is_none() && !is_on_all_nodes && are_apart(state, own, other) {
+        Relation::Separate
+    } else if are_together(state, own, other, origin) {
+        Relation::Together
+    } else if present.is_some_and(|present| present.wants_tasks() && other.wants_tasks()) {
+        // They were admitted as separate, and one has yet to get its volume.
+        Relation::Separate
+    } else {
+        Relation::Rival
+    }
+}
+
 fn rivals(state: &State, own: &ServiceSpec, origin: &Origin) -> Result<BTreeSet<String>, Rejected> {
-    let is_companion = |other: &ServiceSpec| {
-        are_together(state, own, other, origin) || has_own_copies(state, own, other)
-    };
-    let had_own_copy = |other: &ServiceSpec| {
-        let services = state.service_named(&own.name).zip(state.service_named(&other.name));
-        services.is_some_and(|(present, other)| {
-            has_own_copies(state, &present.spec, &other.spec)
-                && !apart::have_met(state, present, other)
-        })
-    };
-    state.claim_volumes(own, &is_companion, &had_own_copy)
+    let mut rivals = BTreeSet::new();
+    let present = state.service_named(&own.name).map(|service| &service.spec);
+    for other in state.services().filter(|other| other.spec.name != own.name) {
+        for data in in_common(own, &other.spec) {
+            let relation = relation(state, own, other, &data, origin);
+            let other = &other.spec;
+            if relation == Relation::Rival && own.wants_tasks() && other.wants_tasks() {
+                return Err(Rejected::Forbidden {
+                    what: format!(
+                        "{} would write {} beside {}",
+                        own.name,
+                        super::title(&data),
+                        other.name
+                    ),
+                    why: "they are not deployed together".to_owned(),
+                    hint: own.remedy_for_rival(other),
+                });
+            }
+            // The file of a pair that has always had its own volumes must deploy without a change.
+            let is_settled = relation == Relation::Separate
+                && present.is_some_and(|it| {
+                    !it.is_rival_of(other) && in_common(it, other).contains(&data)
+                });
+            if relation != Relation::Together && !is_settled && !other.rivals.contains(&own.name) {
+                rivals.insert(other.name.clone());
+            }
+        }
+    }
+    Ok(rivals)
 }
 
 /// Returns whether two specs are of one file, or have been in one release with the same volumes.
@@ -125,47 +209,4 @@ fn are_together(state: &State, own: &ServiceSpec, other: &ServiceSpec, origin: &
             && history.iter().any(|release| has(release, own) && has(release, other));
     };
     names.contains(&other.name)
-}
-
-/// Returns whether two services run on different nodes, and so write different volumes of one name.
-pub fn has_own_copies(state: &State, spec: &ServiceSpec, other: &ServiceSpec) -> bool {
-    let is_common = |mount: &&Mount| {
-        matches!(mount, Mount::Volume { name, .. }
-            if written(&other.container).any(|(theirs, _)| theirs == name))
-    };
-    let mut common = spec.container.mounts.iter().filter(is_common);
-    sharing::may_write_apart(state, spec, other)
-        && !common.any(|mount| super::kinds::is_on_all_nodes(state, mount))
-}
-
-/// Returns the other services that run the same program on a volume of `service`, as the old and
-/// the new name of a renamed service do, each with that volume.
-pub fn twins<'a>(
-    state: &'a State,
-    service: &'a Service,
-) -> impl Iterator<Item = (&'a Service, &'a String)> {
-    let is_single = |it: &Service| it.spec.mode.replicas() == Some(1) && !it.spec.mode.is_job();
-    let own = written(&service.spec.container);
-    own.filter(move |(name, _)| is_single(service) && !name.contains(".Service")).flat_map(
-        move |mount| {
-            let others = state.services().filter(move |other| {
-                other.id != service.id
-                    && is_single(other)
-                    && written(&other.spec.container).any(|it| it == mount)
-                    && other.spec.container.has_program_of(&service.spec.container)
-                    && subpath_at(other, mount.1) == subpath_at(service, mount.1)
-                    && (covers(&service.spec, &other.spec)
-                        || !has_own_copies(state, &service.spec, &other.spec)
-                        || apart::share_a_node(state, service, other))
-            });
-            others.map(move |other| (&**other, mount.0))
-        },
-    )
-}
-
-fn subpath_at<'a>(service: &'a Service, place: &str) -> Option<&'a String> {
-    service.spec.container.mounts.iter().find_map(|mount| match mount {
-        Mount::Volume { target, subpath, .. } if target == place => Some(subpath),
-        _ => None,
-    })
 }

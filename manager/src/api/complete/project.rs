@@ -69,6 +69,12 @@ pub(super) fn name_volumes(
         mount.volume_labels.insert(UNNAMED.into(), true.to_string());
         mount.volume_labels.insert(stack::NAMESPACE.into(), project.clone());
         lines.push(format!("{} of {}: data, in volume {name}{first}", mount.target, wire.name));
+        if count.is_some() && present.is_none() {
+            lines.push(format!(
+                "{} now waits for its node if that fails; if {} is a cache, mount a tmpfs there",
+                wire.name, mount.target
+            ));
+        }
     }
     lines
 }

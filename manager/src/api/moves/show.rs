@@ -58,10 +58,9 @@ pub(crate) fn started(state: &State, found: &VolumeMove) -> v1::VolumeMove {
         created_at: Some(timestamp(found.meta.created)),
         ..Default::default()
     };
-    let is_latest = spec
-        .volumes
-        .keys()
-        .all(|name| state.binding(name).is_some_and(|it| it.mark.generation == found.generation));
+    let is_latest = spec.volumes.keys().all(|name| {
+        state.binding_on(name, spec.target).is_some_and(|it| it.mark.generation == found.generation)
+    });
     if found.stage.is_undecided() || is_latest {
         let was_stopped = |task: &Task| {
             task.node == Some(spec.source)

@@ -36,8 +36,11 @@ pub(super) fn volume_nodes(state: &State, specs: &[v1::ServiceSpec]) -> BTreeMap
         let node_of_owner = owner.and_then(|owner| {
             state.tasks_of(owner.id).filter(|task| task.is_live()).find_map(|task| task.node)
         });
-        for (_, usage) in controller::volumes::all_uses(state, service) {
-            let node = state.binding(&usage.name).map(|binding| binding.node).or(node_of_owner);
+        for (slot, usage) in
+            controller::volumes::all_uses(state, service).filter(|it| !it.1.is_path())
+        {
+            let volume = controller::volumes::claims::volume_of(state, service, slot, &usage);
+            let node = volume.map(|volume| volume.node).or(node_of_owner);
             nodes.extend(node.map(|node| (usage.name.clone(), node.to_string())));
         }
     }

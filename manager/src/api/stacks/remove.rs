@@ -4,7 +4,6 @@ use tonic::{Code, Status};
 use weft_manager_controller::volumes::notices;
 use weft_model::{
     Command, Desired, State, Task,
-    object::RouteMove,
     secret::{BY_HAND_LABEL, SecretKind},
     spec::ServiceSpec,
     stack,
@@ -116,9 +115,8 @@ fn check_heirs(state: &State, object: &StackChange) -> Result<(), Status> {
     let moves =
         state.route_moves().filter(|(_, it)| object.kind == "service" && it.from == object.name);
     for (route, moving) in moves {
-        let RouteMove { from, to, .. } = &**moving;
-        if let Some(cause) = state.service_named(to).and_then(|heir| moving.rejection_of(heir)) {
-            let text = format!("route {route} stays with {from}, because {to} has failed: {cause}");
+        let to = &moving.to;
+        if let Some(text) = state.service_named(to).and_then(|heir| moving.failure(route, heir)) {
             let hint = format!("deploy a release that works, or: weft service rm {to}");
             return Err(hinted(Code::FailedPrecondition, text, Some(&hint)));
         }

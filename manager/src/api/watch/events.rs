@@ -217,7 +217,10 @@ fn listed(word: &str, state: &State) -> BTreeMap<String, Object> {
             .collect(),
         "binding" => bindings::all(state)
             .into_iter()
-            .map(|it| (it.name.clone(), Object::Binding(it)))
+            .map(|it| match state.binding(&it.name) {
+                Some(_) => (it.name.clone(), Object::Binding(it)),
+                None => (format!("{}@{}", it.name, it.node_id), Object::Binding(it)),
+            })
             .collect(),
         _ => state
             .moves()

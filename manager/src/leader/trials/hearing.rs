@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use weft_manager_controller::clearance::Clearance;
 use weft_manager_health::{
     request::Request,
-    trial::{Stage, Trial},
+    trial::{Baseline, Stage, Trial},
 };
 use weft_model::{Service, ServiceId, State, Task, TaskId, TaskState, stack};
 
@@ -53,6 +53,37 @@ struct Front<'a> {
     service: &'a Service,
 }
 
+/// Decides whether the `old` tasks can still show how a site answers. `known` holds once they have ended.
+fn baseline(
+    core: &Core,
+    state: &State,
+    service: &Service,
+    old: &[&Task],
+    known: Baseline,
+) -> Baseline {
+    let secrets = Vec::from_iter(service.spec.container.secret_versions());
+    let is_outdated = |task: &&Task| {
+        let mut own = task.container.secret_versions();
+        own.any(|had| secrets.iter().any(|new| new.id == had.id && *new != had))
+            && service.spec.routes.iter().all(|route| core.has_served(route, task.spec_version))
+    };
+    if service.spec.routes.is_empty() || (known == Baseline::Valid && !old.iter().any(is_outdated))
+    {
+        return Baseline::Valid;
+    }
+    let is_changing = |other: &Service| {
+        let mut tasks = state.tasks_of(other.id).filter(|task| task.is_live());
+        other.id != service.id
+            && other.spec.container.writes_data()
+            && other.update_in_progress().is_some()
+            && tasks.any(|task| task.spec_version != other.spec_version || !task.is_ready())
+    };
+    match members(state, service).any(is_changing) {
+        true => Baseline::InTransit,
+        false => Baseline::Outdated,
+    }
+}
+
 impl Hearing {
     pub async fn look(&mut self, core: &Core, service: &Service) -> Clearance {
         let state = core.store.view();
@@ -66,6 +97,7 @@ impl Hearing {
         for task in &new {
             self.serving_since.entry(task.id).or_insert_with(Instant::now);
         }
+        self.trial.baseline = baseline(core, &state, service, &old, self.trial.baseline);
         let stage = match self.serving_since.is_empty() {
             true => Stage::OnlyOld,
             false if is_routed && !old.is_empty() => Stage::SideBySide,

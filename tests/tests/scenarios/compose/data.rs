@@ -187,8 +187,9 @@ services:
 volumes: {typo: {external: true}}
 ",
     );
-    sh(&lab, "mkdir dumps ../host; touch ../host/row; weft compose up --copy-data 2>&1").prints(&[
-        "typo starts empty: it is external",
+    sh(&lab, "mkdir dumps ../host; touch ../host/row; weft compose up")
+        .refused(1, &["it is external, but no node has it"]);
+    sh(&lab, "weft volume create typo; weft compose up --copy-data 2>&1").prints(&[
         "/host is not copied",
         "no data is copied for myapp_tool",
         "./dumps: files",

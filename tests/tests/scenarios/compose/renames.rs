@@ -106,6 +106,8 @@ services:
 ",
     );
     sh(&lab, "weft compose up; weft compose exec db touch /db/row; weft compose down").ok();
+    sh(&lab, "mkdir ../moved; cp compose.yaml ../moved; cd ../moved; weft compose up")
+        .refused(1, &["would start empty", "name: myapp"]);
     sh(&lab, "weft compose -p moved up --plan").warns(&["myapp_dbdata-", "name: myapp"]);
 
     let up = sh(&lab, "sed -i s/dbdata/rowdata/ compose.yaml; weft compose up");

@@ -5,7 +5,7 @@ source "$(dirname "$0")/common.sh"
 
 docker swarm init --advertise-addr 10.99.0.1 >/dev/null
 "$WEFT" node update --availability pause n1
-"$WEFT" service create -d --name web -p 127.0.0.1:7001:80 --mount src=data,dst=/d,volume-subpath=part \
+"$WEFT" service create -d --name web -p 127.0.0.1:7001:80 --mount src=data,dst=/d,volume-subpath=part,shared=true \
   --egress none --readiness --health-cmd true --oom-score-adj 7 "$IMAGE" sleep 1000
 settings() {
   "$WEFT" service inspect -f '{{json .Spec}}' web | grep -oE '127\.0\.0\.1|"part"|"Egress":\[\]|"Readiness":true|"OomScoreAdj":7' | sort

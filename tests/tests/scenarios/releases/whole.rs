@@ -158,7 +158,11 @@ fn dockers_client_makes_whole_releases_and_ends_no_route() {
     comes_to(lab, "web", "1");
     comes_to(lab, "worker", "1");
 
+    sh("weft service update -q --accept s_web s_worker").ok();
     deploy("front", 3);
+    visit().ok();
+    sh("weft service ls").prints(&["s_web", "s_front"]);
+    sh("docker service rm s_web s_worker").ok();
     sh("weft route ls").prints(&["shop.test", "s_web:80 (allow) (removed)"]);
     sh("weft top || true").prints(&["has no service: s_web was removed"]);
     let answer = visit();
@@ -167,6 +171,7 @@ fn dockers_client_makes_whole_releases_and_ends_no_route() {
         .refused(1, &["would open access"]);
     deploy("web", 4);
     eventually("the route returns to its service", TIMEOUT, || visit().text());
+    sh("weft service inspect s_worker").prints(&["s_web"]);
 
     sh("docker stack rm s; weft route rm shop.test").ok();
     assert_eq!(sh("weft route ls -q").ok(), "");
@@ -190,6 +195,59 @@ fn a_renamed_service_hands_its_port_over_and_keeps_its_route() {
     eventually("the port returns", TIMEOUT, || {
         lab.host(1).sh("busybox wget -qO- http://10.99.0.1:8080/passwd").text()
     });
+}
+
+/// A shop whose first page answers 500 unless the database accepts its password, and it `works`.
+fn shop(lab: &Lab, front: &str, password: &str, works: bool) -> Value {
+    let page = format!(
+        "if {works} && test \"$$(timeout 2 wget -qO- db/pw)\" = \"$$(cat /run/secrets/pw)\"; \
+         then echo; echo sold; else printf 'HTTP/1.0 500 X\\r\\n\\r\\n'; fi"
+    );
+    let mut web = service(lab, 1, "true");
+    web["environment"]["PAGE"] = json!(page);
+    let start = "mkdir -p /www/cgi-bin; printf '#!/bin/sh\\n%s' \"$$PAGE\" >/www/cgi-bin/index.cgi; \
+                 chmod +x /www/cgi-bin/index.cgi; exec httpd -f -h /www";
+    web["command"] = json!(["sh", "-c", start]);
+    web["x-weft-routes"] = json!([{ "name": "shop.test", "port": 80, "tls": false }]);
+    web["x-weft-max-error-ratio"] = json!(0.05);
+    web["deploy"]["update_config"]["order"] = json!("start-first");
+    web["secrets"] = json!(["pw"]);
+    let mut db = service(lab, 1, "cat /run/secrets/pw >/etc/pw");
+    db["x-weft-accept"] = json!([front]);
+    db["volumes"] = json!(["data:/data"]);
+    db["secrets"] = json!(["pw"]);
+    json!({ "services": { front: web, "db": db }, "volumes": { "data": {} }, "secrets": { "pw": { "content": password } } })
+}
+
+fn sells(lab: &Lab) -> Output {
+    lab.host(1).sh("busybox wget -qO- --header 'Host: shop.test' http://10.99.0.1/")
+}
+
+#[test]
+fn a_renamed_service_keeps_its_database_while_it_serves() {
+    let lab = Lab::cluster("renamed-access", 1, 0);
+    deploy(&lab, &shop(&lab, "web", "one", true)).ok();
+    deploy(&lab, &shop(&lab, "front", "one", false)).refused(1, &["stays with s_web"]);
+    eventually("the former service sells", TIMEOUT, || sells(&lab).is("sold"));
+    deploy(&lab, &shop(&lab, "front", "one", true)).ok();
+    lab.host(1).cli("service update -q --force s_db").ok();
+    lab.host(1).cli("stack rollback -q s").ok();
+    lab.host(1).cli("route ls").prints(&["s_web:80"]);
+    assert_eq!(sells(&lab).ok(), "sold");
+}
+
+#[test]
+fn no_rollback_parts_a_service_from_the_password_of_its_database() {
+    let lab = Lab::cluster("rotated", 1, 0);
+    deploy(&lab, &shop(&lab, "web", "one", true)).ok();
+    eventually("the shop sells", TIMEOUT, || sells(&lab).is("sold"));
+    deploy(&lab, &shop(&lab, "web", "two", false)).refused(1, &["rolled back"]);
+    eventually("the former release sells", TIMEOUT, || sells(&lab).is("sold"));
+    let mut next = shop(&lab, "web", "three", true);
+    next["services"]["web"]["environment"]["VERSION"] = json!(3);
+    deploy(&lab, &next).ok();
+    lab.host(1).cli("service rollback -q s_web").warns(&["keeps the new content"]);
+    comes_to(&lab, "web", "1 three");
 }
 
 #[test]

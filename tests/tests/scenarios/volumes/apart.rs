@@ -64,8 +64,9 @@ fn corrected_constraint_does_not_put_a_renamed_service_beside_its_former_name() 
         runs_on(&lab, "db", "n1");
         deploy(&lab, &[Member { source, seconds, ..member("pg", "m2") }]).ok();
         runs_on(&lab, "pg", "n2");
-        deploy(&lab, &[Member { source, seconds, ..member("pg", "m1") }])
-            .refused(1, &["s_pg would write", "beside s_db", "weft service rm s_db"]);
+        deploy(&lab, &[Member { source, seconds, ..member("pg", "m1") }]).ok();
+        shows(&lab, "weft service ps --no-trunc s_pg", "is on n2, which does not satisfy");
+        runs_on(&lab, "pg", "n2");
         shell(&lab, 1, "weft stack rm s").ok();
     }
 }
@@ -81,10 +82,12 @@ fn moved_label_puts_no_member_on_the_path_of_another() {
     runs_on(&lab, "p1", "n1");
     runs_on(&lab, "p2", "n2");
     shell(&lab, 1, "weft node update --label-add m2=y n1; weft node update --label-rm m2 n2").ok();
-    shows(&lab, "weft service ps --no-trunc s_p2", &format!("{source} belongs to s_p1 on 1 node"));
+    shell(&lab, 1, "weft service update -d --env-add A=1 s_p2").ok();
+    shows(&lab, "weft service ps --no-trunc s_p2", &format!("{source} is on n2, which does not"));
+    runs_on(&lab, "p2", "n2");
 }
 
-/// Starts two members, of which the first has the bound copy, and removes the node of one.
+/// Starts two members, and removes the node of one.
 fn lose_member(name: &str, lost: usize) -> Lab {
     let lab = labelled(name, 3);
     deploy(&lab, &[member("p2", "m2")]).ok();
@@ -107,11 +110,11 @@ fn forget_spares_the_member_that_survives() {
     let sh = |script: &str| shell(&lab, 1, script);
     let task = sh("weft service ps -q s_p2").ok();
     let forgotten = sh("weft volume forget data");
-    warns(&forgotten, "s_p2 keeps its own volume data on n2");
+    warns(&forgotten, "on the removed node is not used any more");
     assert!(!forgotten.stderr.contains("volume rm"), "{forgotten}");
     runs_on(&lab, "p3", "n1");
     assert_eq!(sh("weft service ps -q s_p2").ok(), task);
-    assert_eq!(sh("weft volume ls --cluster --format '{{.Name}} {{.Node}}'").ok(), "data n2");
+    assert_eq!(sh("weft volume ls --cluster --format '{{.Node}}' | sort").ok(), "n1\nn2");
 
     let forced = sh("weft volume forget --force data");
     warns(&forced, "s_p2 can run only on n2");
@@ -136,12 +139,12 @@ fn restore_spares_the_member_that_survives() {
 fn restore_of_one_member_never_replaces_the_files_of_another() {
     let lab = lose_member("apart-overwrite", 3);
     let sh = |script: &str| shell(&lab, 1, script);
-    sh("weft volume restore data p2.tar").refused(1, &["s_p2, s_p3 each have a volume", "--node"]);
+    sh("weft volume restore data p2.tar").refused(1, &["several volumes are named data", "--node"]);
 }
 
 #[test]
 #[ignore = "soak: a further case"]
-fn members_without_a_binding_are_saved_and_restored_by_their_nodes() {
+fn members_are_saved_and_restored_by_their_nodes() {
     let lab = labelled("apart-unbound", 3);
     let sh = |script: &str| shell(&lab, 1, script);
     deploy(&lab, &[member("p1", "m1"), member("p2", "m2")]).ok();
@@ -157,7 +160,8 @@ fn members_without_a_binding_are_saved_and_restored_by_their_nodes() {
     sh("weft volume restore --node n3 data p2.tar").ok();
     runs_on(&lab, "p2", "n3");
     assert_eq!(sh("weft exec s_p1.1 ls /data; weft exec s_p2.1 ls /data").ok(), "p1\np2");
-    sh("weft volume move --plan data n1").refused(1, &["it has the data of s_p1"]);
+    sh("weft volume move --plan data n1").refused(1, &["--service NAME"]);
+    sh("weft volume move --plan --service s_p2 data n1").refused(1, &["it has the data of s_p1"]);
 }
 
 #[test]
@@ -170,10 +174,10 @@ fn restore_for_a_standby_leaves_the_binding_with_the_primary() {
     deploy(&lab, &[member("p1", "m1"), member("p2", "m2")]).ok();
     runs_on(&lab, "p2", "n2");
     sh("weft service scale s_p2=0; weft exec s_p1.1 touch /data/first").ok();
-    sh("weft volume backup data -o night.tar").ok();
-    warns(&sh("weft volume restore --node n2 data night.tar"), "stays bound to n1");
+    sh("weft volume backup --node n1 data -o night.tar").ok();
+    sh("weft volume restore --node n2 data night.tar").ok();
 
-    sh("weft exec s_p1.1 touch /data/second; weft volume backup data -o night.tar").ok();
+    sh("weft exec s_p1.1 touch /data/second; weft volume backup --node n1 data -o night.tar").ok();
     sh("tar tf night.tar | grep second").ok();
     sh("weft service scale s_p2=1").ok();
     assert_eq!(sh("weft exec s_p2.1 ls /data").ok(), "first");
@@ -181,13 +185,14 @@ fn restore_for_a_standby_leaves_the_binding_with_the_primary() {
 
 #[test]
 #[ignore = "soak: a further case"]
-fn bind_on_a_node_without_a_label_advises_deleting_no_copy_of_a_member() {
+fn bind_gives_up_no_member_that_it_does_not_name() {
     let lab = labelled("apart-unlabelled", 3);
     let sh = |script: &str| shell(&lab, 1, script);
     deploy(&lab, &[member("p2", "m2"), member("p3", "m3")]).ok();
     runs_on(&lab, "p2", "n2");
     runs_on(&lab, "p3", "n3");
-    let bound = sh("weft volume create data; weft volume bind --force data n1");
-    warns(&bound, "s_p2 can run only on n2");
-    assert!(!bound.stderr.contains("volume rm"), "{bound}");
+    sh("weft volume create data; weft volume bind --force data n1").refused(1, &["--service NAME"]);
+    let bound = sh("weft volume bind --force --service s_p2 data n1");
+    warns(&bound, "data on n2 is not used any more");
+    assert!(!bound.stderr.contains("n3"), "{bound}");
 }

@@ -1,7 +1,7 @@
 //! The flags with which a command asks for a step that is refused by default.
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
-use weft_proto::convert::access::{OPEN_ACCESS, OVERWRITE_SECRETS};
+use weft_proto::convert::access::{OPEN_ACCESS, OVERWRITE_SECRETS, SHARE_VOLUMES};
 
 struct Flag {
     /// Also its word in the API.
@@ -10,7 +10,12 @@ struct Flag {
     commands: &'static [&'static str],
 }
 
-const FLAGS: [Flag; 2] = [
+const FLAGS: [Flag; 3] = [
+    Flag {
+        name: SHARE_VOLUMES,
+        help: "Let the new tasks write the data of a service that has had one writer",
+        commands: &["compose scale", "service run", "service scale", "service update"],
+    },
     Flag {
         name: OPEN_ACCESS,
         help: "Lift the rules, passwords and other restrictions that the change lacks",

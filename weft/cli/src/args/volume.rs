@@ -140,6 +140,9 @@ pub struct VolumeBindArgs {
     /// Stop running tasks that use a copy on another node
     #[arg(short, long)]
     pub force: bool,
+    #[command(flatten)]
+    pub claim: super::volume_move::ClaimArgs,
+    /// Name of the volume, or path of a host's directory
     #[arg(value_name = "VOLUME")]
     pub volume: String,
     /// Node that has the data
@@ -152,6 +155,9 @@ pub struct VolumeForgetArgs {
     /// Stop running tasks that use the volume
     #[arg(short, long)]
     pub force: bool,
+    #[command(flatten)]
+    pub claim: super::volume_move::ClaimArgs,
+    /// Name of a volume, or path of a host's directory
     #[arg(required = true, value_name = "VOLUME")]
     pub volumes: Vec<String>,
 }

@@ -13,6 +13,8 @@ pub struct VolumeMoveArgs {
     /// End the move of the volume, and leave it where it is
     #[arg(long, conflicts_with_all = ["plan", "detach", "target"])]
     pub cancel: bool,
+    #[command(flatten)]
+    pub claim: ClaimArgs,
     #[arg(value_name = "VOLUME")]
     pub volume: String,
     /// Node to move it to
@@ -28,4 +30,11 @@ pub struct NodeDrainArgs {
     /// Name or ID, or "self" for this node
     #[arg(value_name = "NODE")]
     pub node: String,
+}
+
+#[derive(Debug, Args)]
+pub struct ClaimArgs {
+    /// Service whose volume is meant, if several volumes have the name
+    #[arg(long, value_name = "NAME[.SLOT]")]
+    pub service: Option<String>,
 }

@@ -29,8 +29,10 @@ pub(super) async fn bind(
     let what = what("volume bind", &name);
     let found = super::node::get_node(client, &node).await?;
     // A node that is away checks it when the task starts.
-    if let Ok(Err(status)) =
-        tokio::time::timeout(EXTRA_TIMEOUT, volumes::get(&client.on_node(&found.id), &name)).await
+    if !name.starts_with('/')
+        && let Ok(Err(status)) =
+            tokio::time::timeout(EXTRA_TIMEOUT, volumes::get(&client.on_node(&found.id), &name))
+                .await
         && status.code() == Code::NotFound
     {
         let hint = format!("create it, and copy the data: weft --node {node} volume create {name}");
@@ -40,6 +42,7 @@ pub(super) async fn bind(
     }
     let request = v1::BindVolumeRequest {
         name,
+        service: args.claim.service.clone().unwrap_or_default(),
         node: found.id,
         force,
         check_only: false,
@@ -58,7 +61,9 @@ pub(super) async fn forget(
 ) -> Result {
     let forget = async |name: &str| {
         let (what, name) = (what("volume forget", name), name.to_owned());
-        let request = v1::ForgetVolumeRequest { name, force: args.force, request_id: request_id() };
+        let service = args.claim.service.clone().unwrap_or_default();
+        let request =
+            v1::ForgetVolumeRequest { name, service, force: args.force, request_id: request_id() };
         let answer = call!(client, &what, bindings.forget(request));
         Ok(answer?.notices)
     };
@@ -78,7 +83,7 @@ pub(super) async fn list_if_known(
     let mut stub = client.bindings();
     match tokio::time::timeout(EXTRA_TIMEOUT, stub.list(v1::ListBindingsRequest {})).await {
         Ok(Ok(answer)) => {
-            let v1::ListBindingsResponse { bindings, forks } = answer.into_inner();
+            let v1::ListBindingsResponse { bindings, forks, .. } = answer.into_inner();
             let forks = forks.iter().map(|it| format!("{}; {}", it.message, it.hint));
             return print_notices(&Vec::from_iter(forks), context).map(|()| Some(bindings));
         }

@@ -72,6 +72,7 @@ pub(super) async fn run(
             .remove(v1::RemoveServiceRequest {
                 service: job,
                 keep_routes: false,
+                refuse_if_routed: false,
                 request_id: request_id(),
             })
             .await;

@@ -94,6 +94,7 @@ async fn create(client: &Client, args: &ServiceCreateArgs, context: &mut Context
         spec: Some(spec),
         lookup: Some(options.lookup),
         deployed_with: Vec::new(),
+        keep_rules: false,
         request_id: request_id(),
     };
     let answer = call!(client, &what, services.create(request))?;
@@ -506,6 +507,7 @@ async fn remove(client: &Client, name: &str) -> Result<Vec<String>> {
     let request = v1::RemoveServiceRequest {
         service: name.to_owned(),
         keep_routes: false,
+        refuse_if_routed: false,
         request_id: request_id(),
     };
     Ok(call!(client, &what("service rm", name), services.remove(request))?.notices)

@@ -183,6 +183,7 @@ pub(super) async fn restore(
     let bind = |check_only| v1::BindVolumeRequest {
         name: name.clone(),
         node: node.clone(),
+        service: String::new(),
         force: false,
         check_only,
         request_id: request_id(),

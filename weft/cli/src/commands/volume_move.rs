@@ -63,6 +63,7 @@ pub(super) async fn run(
         return print_notices(&notices, context);
     };
     let request = v1::StartMoveRequest {
+        service: args.claim.service.clone().unwrap_or_default(),
         volume,
         node: node.clone(),
         plan: args.plan,

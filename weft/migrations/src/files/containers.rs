@@ -109,6 +109,7 @@ mod tests {
             access: Access::ReadOnly,
             missing: Missing::Make,
             propagation: Default::default(),
+            sharing: Default::default(),
         };
         let memory = Mount::Tmpfs {
             target: "/t".into(),

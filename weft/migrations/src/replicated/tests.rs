@@ -55,6 +55,7 @@ fn database(image: &str) -> ServiceSpec {
         access: Access::ReadWrite,
         missing: Missing::Make,
         propagation: Default::default(),
+        sharing: Default::default(),
     });
     spec
 }

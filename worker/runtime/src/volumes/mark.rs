@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use weft_model::{
     Assignments,
     assignments::{Item, Key, NodeItem},
-    object::{CopyStatus, VolumeMark, VolumeStage},
+    object::{CopyStatus, Stamp, StampError, VolumeMark, VolumeStage},
     spec::{Mount, VolumeScope},
 };
 
@@ -33,16 +33,15 @@ impl Volume {
         own(assignments).is_some_and(|node| node.volumes.contains_key(&self.name))
     }
 
-    /// Returns whether it has the data of a service, so that only a command that names it may
-    /// remove it. The lack of a binding proves nothing: the managers may have lost it.
+    /// Returns whether it has the data of a service, so that only a command that names it may remove it.
     pub fn is_kept(&self, assignments: &Assignments) -> bool {
-        match own(assignments).and_then(|node| node.copies.get(&self.name)) {
-            _ if self.is_bound(assignments) => true,
-            Some(CopyStatus::Needed) => true,
-            Some(CopyStatus::GivenUp(generation)) if *generation == self.generation => false,
-            _ if self.generation == 0 || self.given_up || self.is_old_copy() => false,
-            _ => !is_empty(&self.mountpoint).unwrap_or(false),
-        }
+        let verdict = own(assignments).and_then(|node| node.copies.get(&self.name)).copied();
+        let has_files = !self.is_old_copy() && !is_empty(&self.mountpoint).unwrap_or(false);
+        self.is_bound(assignments) || self.stamp().is_kept(verdict, has_files)
+    }
+
+    pub(super) fn stamp(&self) -> Stamp {
+        Stamp { id: self.id, generation: self.generation, given_up: self.given_up }
     }
 }
 
@@ -131,16 +130,20 @@ impl Volumes {
         let volume = self.lock(name)?.filter(|volume| volume.data().is_dir()).ok_or_else(lost)?;
         let path = volume.path.join(RECORD);
         let mut record = Record::load(&path)?.ok_or_else(lost)?;
-        let is_older = record.generation < mark.generation;
-        match mark.stage {
-            _ if !is_older && !record.given_up => return Ok(()),
-            VolumeStage::Reserved => {}
-            VolumeStage::Adopted if is_older => {}
-            VolumeStage::Adopted | VolumeStage::Marked => {
-                return Err(Error::Outdated { name: name.to_owned() });
+        let found =
+            Stamp { id: record.id, generation: record.generation, given_up: record.given_up };
+        let stamp = mark.accept(Some(found)).map_err(|error| match error {
+            StampError::Missing => lost(),
+            StampError::Outdated | StampError::OtherVolume => {
+                Error::Outdated { name: name.to_owned() }
             }
+        })?;
+        if stamp == found {
+            return Ok(());
         }
-        (record.generation, record.given_up) = (mark.generation, false);
+        record.id = stamp.id;
+        record.generation = stamp.generation;
+        record.given_up = stamp.given_up;
         record.save(&path).inspect(|()| super::summary::announce_change())
     }
 }

@@ -14,6 +14,7 @@
 
 mod copy;
 mod fill;
+mod host_paths;
 mod mark;
 mod moving;
 mod of_plugins;
@@ -33,6 +34,7 @@ use weft_model::Rejected;
 use weft_model::spec::{Field, Invalid, Mount, check_volume_name};
 
 pub(crate) use copy::attributes as copy_attributes;
+pub use host_paths::HOST_PATHS;
 pub use mark::{bound, copies};
 pub use of_plugins::PluginMount;
 pub use own_disk::OWN_DISK;
@@ -121,6 +123,8 @@ pub struct Volume {
     /// `type`, `device` and `o`, as for mount(8).
     pub options: BTreeMap<String, String>,
     pub created: SystemTime,
+    /// ID of its last binding.
+    pub id: weft_model::object::VolumeId,
     /// Generation of its last binding; 0: it was never bound.
     pub generation: u64,
     /// Whether the copy of that generation has stopped counting.

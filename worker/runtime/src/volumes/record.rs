@@ -9,6 +9,7 @@ use std::time::{Duration, SystemTime};
 use serde::{Deserialize, Serialize};
 
 use super::{Error, Volume, failed};
+use weft_model::object::VolumeId;
 use weft_proto::file;
 
 #[derive(Serialize, Deserialize)]
@@ -19,6 +20,8 @@ pub struct Record {
     labels: BTreeMap<String, String>,
     #[serde(default)]
     options: BTreeMap<String, String>,
+    #[serde(default, skip_serializing_if = "is_unknown")]
+    pub(super) id: VolumeId,
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(super) generation: u64,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -27,6 +30,10 @@ pub struct Record {
     driver: String,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     global: bool,
+}
+
+fn is_unknown(id: &VolumeId) -> bool {
+    !id.is_known()
 }
 
 fn is_zero(generation: &u64) -> bool {
@@ -45,6 +52,7 @@ impl Record {
             created,
             labels,
             options,
+            id: VolumeId::default(),
             generation: 0,
             given_up: false,
             driver: String::new(),
@@ -85,6 +93,7 @@ impl Record {
             mountpoint,
             labels: self.labels,
             options: self.options,
+            id: self.id,
             generation: self.generation,
             given_up: self.given_up,
             driver: self.driver,

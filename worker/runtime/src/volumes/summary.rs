@@ -21,7 +21,7 @@ impl Volumes {
     /// Returns the named volumes that have files, options or a generation. Those of plugins may have
     /// files.
     pub fn summary(&self) -> NodeVolumes {
-        let mut summary = NodeVolumes::default();
+        let mut summary = NodeVolumes { other_paths: self.other_paths(), ..NodeVolumes::default() };
         let entries = fs::read_dir(&self.directory).into_iter().flatten().flatten();
         let names: BTreeSet<_> =
             entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
@@ -47,13 +47,12 @@ impl Volumes {
                         .ok()
                         .and_then(|volume| weft_model::stack::name(&volume.labels));
                     let owner = owner.unwrap_or_default().to_owned();
-                    let (generation, given_up) =
-                        volume.map_or((0, false), |it| (it.generation, it.given_up));
+                    let stamp = volume.map(|it| it.stamp()).unwrap_or_default();
                     let kind = if has_files { &mut summary.filled } else { &mut summary.empty };
-                    if (has_files || generation > 0) && kind.len() < NodeVolumes::MAX {
-                        summary.given_up.extend(given_up.then(|| name.clone()));
-                        summary.owners.insert(name.clone(), owner);
-                        kind.insert(name, generation);
+                    if (has_files || stamp.generation > 0) && kind.len() < NodeVolumes::MAX {
+                        kind.insert(name.clone(), stamp.generation);
+                        summary.note_stamp(&name, stamp);
+                        summary.owners.insert(name, owner);
                     }
                 }
             }

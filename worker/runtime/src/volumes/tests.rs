@@ -153,8 +153,9 @@ fn share_is_filled_once_by_several_nodes() {
 fn only_a_reserved_volume_is_created_and_only_its_generation_is_accepted() {
     use VolumeStage::{Adopted, Marked, Reserved};
     let (_dir, volumes) = volumes();
-    let claim =
-        |generation, stage| volumes.claim("db", &map(&[]), VolumeMark { generation, stage });
+    let claim = |generation, stage| {
+        volumes.claim("db", &map(&[]), VolumeMark { generation, stage, id: Default::default() })
+    };
     for stage in [Adopted, Marked] {
         assert!(matches!(claim(5, stage), Err(Error::Lost { .. })));
     }

@@ -267,7 +267,14 @@ pub fn command(args: &[&str]) -> ExecConfig {
 
 pub fn bind(source: impl AsRef<Path>, target: &str, access: Access, missing: Missing) -> Mount {
     let (source, target) = (source.as_ref().display().to_string(), target.to_owned());
-    Mount::Bind { source, target, access, missing, propagation: Default::default() }
+    Mount::Bind {
+        source,
+        target,
+        access,
+        missing,
+        propagation: Default::default(),
+        sharing: Default::default(),
+    }
 }
 
 pub fn tmpfs(target: &str) -> Mount {

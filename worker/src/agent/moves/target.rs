@@ -186,9 +186,12 @@ async fn pull_image(part: &Part, task: &Task) -> Result<Prepared, images::Error>
 pub(super) async fn take_in(part: &Part) -> Result<(), Failure> {
     hold("move.take-in").await;
     let item = Arc::clone(&part.item);
-    let mark = VolumeMark { generation: item.generation, stage: VolumeStage::Marked };
     on_disk(&part.context, move |volumes| {
-        item.spec.volumes.keys().try_for_each(|name| volumes.claim(name, &BTreeMap::new(), mark))
+        item.spec.volumes.iter().try_for_each(|(name, former)| {
+            let mark =
+                VolumeMark { generation: item.generation, stage: VolumeStage::Marked, ..*former };
+            volumes.claim(name, &BTreeMap::new(), mark)
+        })
     })
     .await
 }

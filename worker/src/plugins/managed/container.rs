@@ -154,6 +154,7 @@ fn mounts(config: &Config, paths: &Paths) -> (Vec<Mount>, Vec<HostMount>) {
         access,
         missing: Missing::Refuse,
         propagation,
+        sharing: Default::default(),
     };
     let (mut plain, mut of_host) = (Vec::new(), Vec::new());
     for file in ["/etc/hosts", "/etc/resolv.conf"] {

@@ -35,6 +35,9 @@ impl Tool {
     pub async fn identify(self) -> io::Result<Builder> {
         let named = Builder { program: self, kind: self };
         let version = named.run(named.command().arg("version")).await?;
+        if version.contains("+weft.") {
+            return Err(io::Error::other("docker is connected to Weft, which builds nothing"));
+        }
         // Several distributions install Podman under the name of Docker.
         let client = version.lines().next().unwrap_or_default();
         Ok(if client.contains("Podman") { Builder { kind: Self::Podman, ..named } } else { named })

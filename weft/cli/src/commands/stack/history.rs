@@ -1,6 +1,6 @@
 //! `weft stack history` and `weft stack rollback`.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use weft_client::{Client, call, request_id};
 use weft_docker_types::{
@@ -21,7 +21,7 @@ use crate::{
         notices::print_notices,
         style, unnamed_volumes,
     },
-    error::Result,
+    error::{CliError, Result},
     output::list,
 };
 
@@ -119,5 +119,22 @@ pub(super) async fn rollback(
         };
         is_restored.then(|| Target::new(service, old, Goal::Rollback))
     });
-    converge::wait(client, targets.collect(), args.wait.quiet, context).await
+    converge::wait(client, targets.collect(), args.wait.quiet, context).await?;
+    await_routes(client, &what, stack).await
+}
+
+/// Waits until the routes have returned. A service that fails with its route is rolled back in its turn.
+async fn await_routes(client: &Client, what: &str, stack: &str) -> Result {
+    const ROUTE_POLL: Duration = Duration::from_millis(250);
+    loop {
+        let request = v1::StackHistoryRequest { stack: stack.to_owned() };
+        let answer = call!(client, what, stacks.history(request))?;
+        if let Some(why) = answer.rejected_routes.first() {
+            return Err(CliError::refused(what, why).or_hint(format!("weft stack history {stack}")));
+        }
+        if !answer.routes_are_moving {
+            return Ok(());
+        }
+        tokio::time::sleep(ROUTE_POLL).await;
+    }
 }

@@ -47,15 +47,10 @@ pub(super) async fn source(
     }
     match Copies::of(client, what, name).await {
         Ok(copies) if copies.is_own_in_use().await => Ok(copies.here().client),
-        Ok(copies) => {
-            let holder = copies.holder().await?;
-            let ambiguity = &copies.found.ambiguity;
-            if !ambiguity.is_empty() {
-                let text = format!("{ambiguity}; this saves the one on {}", holder.hostname);
-                warn(&format!("{text}; choose one with --node"), context)?;
-            }
-            Ok(holder.client)
+        Ok(copies) if !copies.found.ambiguity.is_empty() && copies.found.binding.is_none() => {
+            Err(CliError::refused(what, &copies.found.ambiguity).or_hint(CHOOSE))
         }
+        Ok(copies) => Ok(copies.holder().await?.client),
         Err(error) => {
             local(client, name).await.ok_or(error)?;
             warn("the managers do not answer; another node may have a newer copy", context)?;

@@ -284,6 +284,7 @@ fn mounts() -> Vec<Mount> {
             access: Access::ReadOnly,
             missing: Missing::Make,
             propagation: Propagation::Slave,
+            sharing: Default::default(),
         },
         Mount::Volume {
             name: "data".into(),

@@ -107,12 +107,19 @@ pub(super) async fn choose_from_docker(
         let Some(path) = path.filter(|path| path.try_exists().unwrap_or(true)) else {
             let is_external = stack::name(&mount.volume_labels).is_none();
             if (moves_in || is_external) && !exists(client, &volume).await {
-                let why = if is_external {
-                    "it is external, but no node is known to have it"
-                } else {
-                    "no Docker on this machine has it"
-                };
-                warn(&format!("volume {volume} starts empty: {why}"), context)?;
+                if is_external && !known.contains(&volume) && !is_on_a_node(client, &volume).await {
+                    let hint =
+                        format!("correct its name, or create it: weft volume create {volume}");
+                    let what = format!("volume {volume}");
+                    return Err(
+                        CliError::refused(what, "it is external, but no node has it").or_hint(hint)
+                    );
+                }
+                if !is_external {
+                    let text =
+                        format!("volume {volume} starts empty: no Docker on this machine has it");
+                    warn(&text, context)?;
+                }
             }
             continue;
         };
@@ -164,6 +171,16 @@ async fn exists(client: &Client, volume: &str) -> bool {
         }
     }
     known.binding.is_some()
+}
+
+/// Asks each node, because an empty volume is not reported. One that cannot be asked may have it.
+async fn is_on_a_node(client: &Client, volume: &str) -> bool {
+    let Ok(nodes) = crate::commands::node::list(client).await else { return true };
+    let ask = async |node: &v1::Node| {
+        let found = weft_operations::volumes::get(&client.on_node(&node.id), volume).await;
+        !found.is_err_and(|status| status.code() == tonic::Code::NotFound)
+    };
+    futures::future::join_all(nodes.iter().map(ask)).await.contains(&true)
 }
 
 fn warn_of_existing(
@@ -286,6 +303,7 @@ async fn send_all<'a>(
             )?;
         }
         let bind = v1::BindVolumeRequest {
+            service: String::new(),
             name: volume.clone(),
             node: node.clone(),
             request_id: request_id(),

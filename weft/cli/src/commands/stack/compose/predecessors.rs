@@ -48,13 +48,14 @@ pub(super) async fn check_files(
 }
 
 /// Returns a warning for each unused volume that a new one may be the successor of, after a rename of the
-/// project or of the directory.
-pub(super) fn warnings(
+/// project or of the directory. Fails if only the name of its folder parts the project from such data.
+pub(super) fn check(
     project: &str,
+    is_named: bool,
     directories: &[Directory],
     request: &v1::DeployStackRequest,
     present: &Present<'_>,
-) -> Vec<String> {
+) -> Result<Vec<String>> {
     let is_deployed =
         |owner: &str| present.services.iter().any(|spec| stack::name(&spec.labels) == Some(owner));
     let is_unused = |name: &&String| {
@@ -69,6 +70,14 @@ pub(super) fn warnings(
                     "if the directory was renamed: weft compose down; weft volume backup {old} | weft volume restore {volume}"
                 ),
                 Some(owner) if !is_deployed(owner) && derived_name(owner, shown) == *old => {
+                    if !is_named {
+                        let why = format!("would start empty, and nothing uses the data in {old}");
+                        let hint = format!(
+                            "if this is project {owner} in another folder, set `name: {owner}` in the file; for a \
+                             new project, set `name: {project}`"
+                        );
+                        return Err(CliError::refused(one_line(shown), why).or_hint(hint));
+                    }
                     format!(
                         "if this is project {owner} in another folder: weft compose down, and set `name: {owner}` in the file"
                     )
@@ -81,7 +90,7 @@ pub(super) fn warnings(
             ));
         }
     }
-    warnings
+    Ok(warnings)
 }
 
 /// Tells the volume of a directory from one that the file names.

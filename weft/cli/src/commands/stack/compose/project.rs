@@ -30,6 +30,8 @@ const NAME: &str = "COMPOSE_PROJECT_NAME";
 
 pub(super) struct Project {
     pub name: String,
+    /// Whether a flag, a variable or the file gives the name, and not the folder.
+    pub is_named: bool,
     /// An absolute path.
     pub directory: PathBuf,
     pub file: weft_compose::Project,
@@ -199,8 +201,9 @@ impl Source {
                 CliError::refused(format!("project name {name:?}"), why)
                     .or_hint("choose one with -p NAME")
             })?;
+            let is_named = chosen.is_some() || !file.root.text_of("name").is_empty();
             file.set_name(&name);
-            Ok(Project { name, directory, file })
+            Ok(Project { name, is_named, directory, file })
         })
     }
 }

@@ -89,9 +89,11 @@ pub(super) async fn prepare(
     let services = Vec::from_iter(before.values().filter_map(|service| service.spec.as_ref()));
     let bindings = call!(client, WHAT, bindings.list(v1::ListBindingsRequest {}))?.bindings;
     let present = mounts::Present::new(services, bindings);
+    let mut is_named = false;
     let (name, mut deployment, Replaced { lines: mut plan, directories }) =
         with_warnings(context, |warnings| {
             let project = source.load(&args.services, warnings)?;
+            is_named = project.is_named;
             let mut deployment = project
                 .convert(if args.no_build { Purpose::Deploy } else { Purpose::Build }, warnings)?;
             let replaced = mounts::replace(&project, &present, &mut deployment.request, warnings)?;
@@ -126,7 +128,9 @@ pub(super) async fn prepare(
         .or_hint("give the service an `image` from a registry, or deploy with: weft compose up"));
     }
     predecessors::check_files(client, &directories, &deployment.request, &of_cluster).await?;
-    for text in predecessors::warnings(&name, &directories, &deployment.request, &of_cluster) {
+    for text in
+        predecessors::check(&name, is_named, &directories, &deployment.request, &of_cluster)?
+    {
         warn(&text, context)?;
     }
     let mut copied =
