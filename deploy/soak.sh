@@ -11,6 +11,7 @@ parts=(
   'guards test(/^guards::.*holds_or_the_user_is_told/)'
   'upgrades test(/^(upgrade|promise|cluster_upgrade|guards)::/)'
   'seeds binary(simulation)'
+  'search binary(search)'
   'operator binary(storm) & test(/^operator::/)'
   'moves binary(storm) & test(/^moves::/)'
   'storm binary(storm)'

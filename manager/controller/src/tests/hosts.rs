@@ -92,6 +92,24 @@ fn path_holds_a_task_until_its_node_finds_it_to_be_a_share() {
 }
 
 #[test]
+fn members_share_a_directory_only_if_they_have_their_data_elsewhere() {
+    let running = |change: fn(&mut ServiceSpec)| {
+        let mut world = World::running(1, 1, |spec| {
+            spec.container.mounts.push(Mount::bind("/srv/common", "/common", Access::ReadWrite));
+            change(spec);
+        });
+        world.update(|spec| spec.mode = Mode::Replicated { replicas: 2 });
+        world.finish();
+        world.running_on(1)
+    };
+    assert_eq!(running(|spec| spec.member_of = "db".into()), 1);
+    let by_slot = |spec: &mut ServiceSpec| {
+        spec.container.mounts.push(Mount::bind("/srv/{{.Task.Slot}}", "/data", Access::ReadWrite));
+    };
+    assert_eq!(running(by_slot), 2);
+}
+
+#[test]
 fn server_with_the_name_of_a_removed_node_does_not_get_its_directory() {
     for (machine, expected) in [("other", "1:new@-?"), ("same", "1:new@n2")] {
         let mut world = World::new(2, "10.0.0.0/24");

@@ -187,7 +187,9 @@ fn other_writer<'a>(
     volume.claims.iter().find_map(|claim| {
         let other = state.service_named(&claim.service)?;
         let excludes = if other.id == service.id {
-            service.has_members() && volume.is_path() && Slot::Replica(claim.slot) != slot
+            // Where a mount names the slot, the mounts that do not are common to all members.
+            let is_members_data = service.has_members() && !own.has_data_by_slot();
+            is_members_data && volume.is_path() && Slot::Replica(claim.slot) != slot
         } else {
             // A rival without replicas may be this service under its former name.
             let is_rival = own.is_rival_of(&other.spec)

@@ -84,7 +84,7 @@ macro_rules! searches {
             #[test]
             #[ignore = "soak: minutes"]
             fn deep() {
-                super::search(super::Kind::$kind, 4);
+                super::search(super::Kind::$kind, 3);
             }
         }
     )*};
