@@ -105,7 +105,7 @@ fn move_that_is_refused_or_cancelled_leaves_the_service_on_the_source() {
     let disk = lab.host(2).state_dir().join("volumes").display().to_string();
     lab.host(2).sh(&format!("mkdir -p {disk}; mount -t tmpfs -o size=81m weft {disk}")).ok();
     sh("weft node update --availability pause n2").ok();
-    let mounts = "--mount src=data,dst=/data --mount type=bind,src=$PWD/conf,dst=/conf";
+    let mounts = "--mount src=data,dst=/data --mount type=bind,src=$PWD/conf,dst=/conf,ro";
     sh(&format!("mkdir conf; {CREATE} --name db {mounts} $IMAGE sleep 1000")).ok();
     in_volume(lab.host(1), "head -c 3000000 /dev/urandom >big; echo orders >table");
     let task = sh("weft service ps -q db").ok();

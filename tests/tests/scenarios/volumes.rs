@@ -161,7 +161,7 @@ fn settings_of_volumes_are_kept_or_said_to_have_no_effect() {
         sh(&format!("echo \"{file}\" >shop.yml; weft stack deploy --detach -c shop.yml shop"))
     };
     let mount = "volumes: ['files:/data']";
-    warns(&deploy(mount, "{}"), "do not share volume shop_files");
+    deploy(mount, "{}").refused(1, &["would all write volume shop_files", "x-weft-scope: node"]);
     let accepted = deploy(mount, "{x-weft-scope: node}");
     assert!(accepted.text().is_ok() && !accepted.stderr.contains("warning"), "{accepted}");
     assert!(sh("weft service inspect shop_web").ok().contains(r#""weft.scope": "node""#));

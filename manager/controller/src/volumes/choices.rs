@@ -222,8 +222,10 @@ fn stop_users(
     if let Some((task, node)) = users.iter().find_map(|task| Some((task, runs_on(task)?)))
         && !force
     {
+        let data = super::title(name);
+        let host = &node.description.hostname;
         return Err(Obstacle::new(
-            format!("volume {name} is in use by {} on {}", task.name(), node.description.hostname),
+            format!("{data} is in use by {} on {host}", task.name()),
             "use --force to stop the task and leave its data behind",
         ));
     }

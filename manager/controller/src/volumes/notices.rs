@@ -6,6 +6,7 @@ use weft_model::{
     Node, NodeId, Service, State, Task,
     object::{NodePlugin, NodeVolumes, Slot},
     spec::{Availability, ContainerSpec, Mount, unnamed_volume_warning},
+    stack,
 };
 
 use super::{
@@ -34,6 +35,7 @@ pub fn of_service(state: &State, service: &Service) -> Vec<String> {
     );
     notices.extend(mounts.iter().filter_map(|mount| missing_driver(state, service, mount)));
     notices.extend(shared_by_replicas(state, service));
+    notices.extend(shared_with_other_stacks(state, service));
     notices.extend(
         state
             .volume_disputes(&service.spec)
@@ -116,6 +118,30 @@ fn shared_by_replicas(state: &State, service: &Service) -> Vec<String> {
     shared.iter().filter_map(notice).collect()
 }
 
+/// Returns the directories of a new service that another stack writes, as after a renamed project.
+fn shared_with_other_stacks(state: &State, service: &Service) -> Vec<String> {
+    let spec = &service.spec;
+    let Some(own) = stack::name(&spec.labels).filter(|_| service.previous.is_none()) else {
+        return Vec::new();
+    };
+    let notice = |usage: Use| {
+        let volumes = state.volumes_named(&usage.name).filter(|volume| {
+            state.node(volume.node).is_some_and(|node| constraints::allows(service, node))
+        });
+        let other = volumes.flat_map(|volume| &volume.claims).find(|claim| {
+            !claim.stack.is_empty()
+                && claim.stack != own
+                && state.service_named(&claim.service).is_some()
+        })?;
+        Some(format!(
+            "{} and {} both write {}; if they may, mark the mount as shared",
+            spec.name, other.service, usage.name
+        ))
+    };
+    let all = uses(state, service, &spec.container, Slot::Replica(1)).into_iter();
+    all.filter(|usage| usage.is_path() && !usage.is_shared).filter_map(notice).take(MAX).collect()
+}
+
 /// Returns a notice if nodes have the volume already, with other options than the mount asks for.
 fn ignored_options(state: &State, service: &Service, mount: &Mount) -> Option<String> {
     let Mount::Volume { name, options, driver, .. } = mount else { return None };
@@ -174,11 +200,17 @@ fn in_use(state: &State, service: &Service) -> BTreeMap<String, NodeId> {
 /// Returns the notices for the volumes that the changed spec does not keep its tasks with.
 fn left_behind(state: &State, service: &Service) -> Vec<String> {
     let mut dropped = in_use(state, service);
+    if service.previous.is_none() && service.spec.in_project {
+        // The claims have outlasted `down`.
+        let paths = state.bindings().filter(|it| it.is_path());
+        let own = paths.filter(|it| it.is_claimed_by(&service.spec.name));
+        dropped.extend(own.map(|volume| (volume.name.clone(), volume.node)));
+    }
     if dropped.is_empty() {
         return Vec::new();
     }
     // Fewer replicas find their volumes again when there are more.
-    for slot in state.tasks_of(service.id).map(|task| task.slot) {
+    for slot in state.tasks_of(service.id).map(|task| task.slot).chain([Slot::Replica(1)]) {
         for usage in uses(state, service, &service.spec.container, slot) {
             dropped.remove(&usage.name);
         }

@@ -78,7 +78,7 @@ services:
     let node = "weft compose -p myapp ps --format '{{.Node}}'";
     assert_eq!(sh(&lab, node).ok(), "n1");
     let forget = "export HOME=${PWD%/*}/two; weft volume forget $HOME/db";
-    sh(&lab, forget).refused(1, &["compose down"]);
+    sh(&lab, forget).refused(1, &["in use by myapp_db.1 on n1", "--force"]);
     sh(&lab, &format!("weft compose -p myapp down -v; {forget}; {other} compose up")).ok();
     assert_eq!(sh(&lab, node).ok(), "n2");
 }
@@ -136,7 +136,7 @@ volumes: {rows: }
     sh(&lab, r#"weft compose run -v rows:/in:ro -v "$PWD:/out" tool cp /in/one /out; ls one"#).ok();
     let other = lab.host(1).weft_argv(&["-H", &lab.host(2).uri()]).join(" ");
     sh(&lab, &format!(r#"! {other} compose run -v "$PWD:/out" tool true 2>&1"#))
-        .prints(&["stays on node n1"]);
+        .prints(&["../db is on n1, which does not satisfy node.hostname==n2"]);
     sh(&lab, "weft compose config --no-interpolate").prints(&["$PWD/../db"]);
 }
 

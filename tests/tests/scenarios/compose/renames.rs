@@ -23,7 +23,7 @@ services:
     sh(&lab, "weft compose up --remove-orphans").ok();
     sh(&lab, "weft stack rollback myapp")
         .refused(1, &["myapp_old would write", "beside myapp_new"]);
-    sh(&lab, "weft compose -p moved up").warns(&["moved_new and myapp_new run the same program"]);
+    sh(&lab, "weft compose -p moved up").warns(&["moved_new and myapp_new both write"]);
 }
 
 #[test]

@@ -80,6 +80,8 @@ done
 # Neither the same file nor a spec that the client has sent back replaces a task.
 before=$(tasks)
 docker stack deploy -c stack.yml app
+gives 1 '*would all write volume app_data*' docker service scale app_web=2
+"$WEFT" service scale -d --share-volumes app_web=2
 prints '*converged*' docker service scale app_web=2
 prints "$before *" tasks
 echo second >token
