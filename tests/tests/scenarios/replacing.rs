@@ -50,7 +50,7 @@ fn changes_during_a_bad_release_outlast_its_rollback() {
     let sh = |script: &str| shell(&lab, 1, script);
     sh(&format!(
         "mkdir flags; weft service create --name web --label old=1 --update-failure-action rollback \
-         --mount type=bind,src=$PWD/flags,dst=/flags --rollback-monitor 100ms \
+         --mount type=bind,src=$PWD/flags,dst=/flags,ro --rollback-monitor 100ms \
          --health-cmd 'test -z $SICK || test ! -e /flags/fail' --health-interval 200ms --health-retries 1 \
          $IMAGE sh -c '{POLITE}'
          weft service update -d --update-monitor 1h --env-add SICK=1 --label-add release=bad web
@@ -80,7 +80,7 @@ fn requested_rollback_undoes_a_scaling_during_an_update() {
     };
     sh(&format!(
         "mkdir flags; weft service create --name web -e V=good --update-failure-action rollback \
-         --mount type=bind,src=$PWD/flags,dst=/flags --rollback-monitor 100ms \
+         --mount type=bind,src=$PWD/flags,dst=/flags,ro --rollback-monitor 100ms \
          --health-cmd 'test ! -e /flags/$V' --health-interval 200ms --health-retries 1 \
          $IMAGE sh -c '{POLITE}'
          weft service update -d --update-monitor 1h --env-add V=bad web
