@@ -57,7 +57,7 @@ pub struct Trial {
     pub baseline: Baseline,
 }
 
-/// What the failures of the old tasks say.
+/// Whether failures of the old tasks excuse those of a new release.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Baseline {
     /// The page failed before the release.

@@ -41,7 +41,7 @@ pub enum CopyStatus {
     GivenUp(u64),
 }
 
-/// What a node has stored with a volume. The default is that of one which was never bound.
+/// The record that a node stores with a volume. A volume that was never bound has the default.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stamp {
     pub id: VolumeId,

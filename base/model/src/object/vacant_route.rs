@@ -4,7 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{id::ServiceId, spec::Route};
 
-/// It keeps its name, restrictions and certificate, and answers 503 until a service gets it.
+/// A route whose service was removed. The route keeps its name, restrictions and certificate, and
+/// answers 503 until a service gets it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VacantRoute {
     pub route: Route,

@@ -15,7 +15,7 @@ pub const SCOPE_LABEL: &str = "weft.scope";
 /// Label of a volume that several tasks may write at once, with the value `true`.
 pub const SHARED_LABEL: &str = "weft.shared";
 
-/// What a written directory of a host is to the tasks of a service.
+/// The way in which the tasks of a service share a written directory of a host.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PathSharing {
     /// The data of one slot, which holds it on its node.

@@ -149,7 +149,8 @@ fn first_directory<'a>(
 }
 
 fn first_volume<'a>(state: &'a State, service: &'a Service, usage: &Use) -> Place<'a> {
-    let (owner, name) = (owner(state, service), &usage.name);
+    let owner = owner(state, service);
+    let name = &usage.name;
     if let Some(obstacle) = unreachable_writer(state, owner, usage) {
         return Place::Undecided(obstacle);
     }
@@ -214,7 +215,8 @@ fn unreachable_writer(state: &State, reader: &Service, usage: &Use) -> Option<Ob
     let writer = writers
         .first()
         .filter(|_| writers.iter().all(|it| are_apart(state, &reader.spec, &it.spec)))?;
-    let (writer, own) = (&writer.spec.name, &reader.spec.name);
+    let writer = &writer.spec.name;
+    let own = &reader.spec.name;
     Some(Obstacle::new(
         format!(
             "volume {name} belongs to {writer}, and the constraints of {own} exclude its nodes"

@@ -23,7 +23,8 @@ pub(crate) fn followers<'a>(state: &'a State, service: &Service, task: &Task) ->
 /// Returns the node with a volume of a service that must meet this one, through a chain of common
 /// volumes or network namespaces. If a mounts x and b mounts y, c could not mount both otherwise.
 pub(crate) fn node(state: &State, service: &Service) -> Option<NodeId> {
-    let (mut open, mut seen) = (vec![service], BTreeSet::from([service.id]));
+    let mut open = vec![service];
+    let mut seen = BTreeSet::from([service.id]);
     while let Some(member) = open.pop() {
         let slot = Slot::Replica(1);
         let mut all = uses(state, member, &member.spec.container, slot);

@@ -102,11 +102,11 @@ pub fn note_rivals(state: &State, spec: &mut ServiceSpec, origin: &Origin) {
 /// How two services stand to a name or path that both write.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Relation {
-    /// They share it on purpose.
+    /// The services share the data on purpose.
     Together,
-    /// Each has its own.
+    /// Each service has its own data.
     Separate,
-    /// They would share it by accident, so only one may have tasks.
+    /// The services would share the data by accident, so only one may have tasks.
     Rival,
 }
 

@@ -1,4 +1,4 @@
-//! What users and faults can do.
+//! The actions of the search: commands of users, and faults of nodes.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -332,7 +332,8 @@ impl World {
     ) -> Result<(), Obstacle> {
         let names = specs.iter().filter(|_| is_file).map(|spec| spec.name.clone());
         let origin = Origin::Written(names.collect());
-        let (mut draft, mut commands) = (self.clone(), Vec::new());
+        let mut draft = self.clone();
+        let mut commands = Vec::new();
         for mut spec in specs {
             writers::note_rivals(&draft.state, &mut spec, &origin);
             let (spec, vips) = (Arc::new(spec), BTreeMap::new());

@@ -6,7 +6,7 @@
 //! 2. Two writers imply consent, and no data is deleted that the user has not given up.
 //! 3. Every refusal and every lasting wait names a command that ends it.
 
-#![allow(clippy::unwrap_used)]
+#![allow(clippy::unwrap_used, reason = "a panic in a helper fails the test")]
 
 mod actions;
 mod disks;
